@@ -157,6 +157,34 @@ test('a host whose catalogue is fenced serves no calls, until its catalogue is r
   assert.deepEqual(await hosts.run(group.query(null)), ['a', 'b']);
 });
 
+test('a replica from a history at version 6 does not adopt the hash of a group that was created at version 7', async () => {
+  const old = new Set([2, 3]);
+  const hosts = await start(old);
+  await stopAll(hosts);
+  const early = hosts.ids.map((id) => copyVolumes(hosts, id));
+  await startAll(hosts, hosts.ids);
+  await fill(hosts, 3, keysOf('bob', 12));
+  const bobIds = [...hosts.host(3).parts.log.groups()];
+  await stopAll(hosts);
+  const withBob = copyVolumes(hosts, 3);
+  for (const { revertCatalogue, revertGroups } of early) {
+    revertCatalogue();
+    revertGroups();
+  }
+  old.clear();
+  await startAll(hosts, hosts.ids);
+  await hosts.until(() => nodeOf(hosts, 1).clusterVersion.active === 7, 'version 7');
+  await fill(hosts, 1, keysOf('alice', 20));
+  const { groups } = hosts.host(1).parts.catalogue.state;
+  const { id, key } = bobIds.flatMap((each) => groups.get(each) ?? [])[0] ?? assert.fail('no ID was reused');
+  await hosts.stop(3);
+  withBob.revertGroups();
+  await startAll(hosts, [3]);
+  await hosts.until(() => hosts.host(3).parts.log.summary(id)?.nameHash === hashOf(key), 'a replica of the group');
+  assert.ok((await savedReplicas(hosts, 3)).has(id));
+  assert.deepEqual(await hosts.run(hosts.host(3).group('list', key).query(null)), [key]);
+});
+
 for (const version of [6, 7]) {
   test(`after a revert to version ${version}, old replicas are saved and replaced, and can be restored`, async () => {
     const { hosts, id, alice, bob, firstIds, revert } = await withTwoHistories(new Set(version === 6 ? [2, 3] : []));

@@ -1,5 +1,5 @@
 /**
- * Decides when name hashes (log/name-hash.ts) are stored, sent and required: from cluster version 7 on.
+ * Decides when name hashes (log/name-hash.ts) are sent and required: from cluster version 7 on.
  *
  * Hosts learn of that version at different moments, and a reverted catalogue may be back at version 6. A host at
  * version 7 cannot tell these cases apart, and in the second the sender may mean another group. It therefore refuses
