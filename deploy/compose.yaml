@@ -1,5 +1,7 @@
 # Three nodes of the starter on one machine. Create the tokens before `docker compose up`:
 #   for name in peer operator application prometheus; do openssl rand -hex 32 > $name.token; done
+# After the first `docker compose up --detach`, and only then, permit a new cluster:
+#   docker compose exec seats-0 touch /data/node/create-cluster
 x-node: &node
   image: seats:1
   init: true

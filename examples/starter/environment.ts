@@ -10,6 +10,7 @@ const Variables = z.object({
   ADDRESS: z.string(),
   PEERS: z.string().transform((text) => text.split(',')),
   // Whether empty nodes may create a cluster. A file takes precedence, and means `existing` while it is missing.
+  // Without either, `touch $DATA/create-cluster` on node 1 permits it once.
   CLUSTER_STATE: z.enum(['new', 'existing']).optional(),
   CLUSTER_STATE_FILE: z.string().optional(),
   DATA: z.string(),

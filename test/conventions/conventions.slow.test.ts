@@ -173,7 +173,7 @@ for (const [title, starter] of Object.entries(STARTERS)) {
         nameOf(title) === 'openDatabase' ? 'a non-empty string' : '.*null to keep the data only in memory';
       const message = new RegExp(`^${nameOf(title)}: directory must be ${expected}`);
       for (const extra of [{}, { directory: undefined }, { directory: '' }]) {
-        await assert.rejects(starter(setting as Setting, extra), { name: 'TypeError', message });
+        await assert.rejects(starter(Object(setting), extra), { name: 'TypeError', message });
       }
     });
 

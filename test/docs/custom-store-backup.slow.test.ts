@@ -66,7 +66,7 @@ test('a learner backs up a cluster with a custom log store, and the backup is re
 
   const [directory, address] = [temporaryDirectory(), restoredAddress];
   await restoreBackup({ file: join(folder, findBackup() ?? ''), directory, nodeId: 3, address });
-  const restored = await startNode({ ...common, id: 3, address, peers: [address], directory });
+  const restored = await startNode({ ...common, id: 3, address, peers: [address, newAddress], directory });
   t.after(() => restored.shutdown());
   const { node } = await startOnOwnStore(t, 4, newAddress);
   await restored.addVoter(4, newAddress);

@@ -46,15 +46,12 @@ test('starts a cluster, secures it, backs it up, restores it and replaces a node
     mkdirSync(machine(id));
   }
 
-  const [createToken = '', program = '', permit = '', status = '', withdraw = ''] = blocksOf(
-    'running',
-    'Starting a cluster',
-  );
-  await run(createToken + permit);
+  // On loopback, the nodes need no permission to create the cluster.
+  const [createToken = '', program = '', , status = ''] = blocksOf('running', 'Starting a cluster');
+  await run(createToken);
   writeFileSync(join(folder, 'node.mjs'), APP + localize(program));
   const plainNodes = IDS.map(start);
   await until(() => succeeds(`${status.trim()} --check`));
-  await run(withdraw);
   await stop(plainNodes);
 
   const [createCertificates = '', secureStart = '', secureStatus = ''] = blocksOf('security', 'Securing a cluster');

@@ -115,10 +115,10 @@ test('the guide moves a cluster that has grown from one node, and was then resto
     blockWith('> token.key'),
     'start 1; until curl -fs 127.0.0.1:8001/seats; do sleep 0.2; done',
     FIRST_BOOKINGS,
-    addOthers,
     STOP,
   ]);
   project.write('environment.ts', withToken);
+  await run(['start 1; ready 1', addOthers, STOP]);
   const restore = blockWith('zlayer-consensus restore').replace('../seats-old-data', 'seats-old-data');
   await run([START, blockWith('zlayer-consensus backup'), restore, addOthers, LATER_BOOKINGS, STOP]);
   await move(setup);

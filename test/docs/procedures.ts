@@ -14,14 +14,14 @@ function forNode(command: string, id: number, viaId: number): string {
 }
 
 export async function startCluster(site: Site, ids: readonly number[]): Promise<void> {
-  const [createToken = '', , permit = '', , withdraw = ''] = blocksOf('running', 'Starting a cluster');
-  await site.run(createToken + permit);
+  const [createToken = '', , permit = ''] = blocksOf('running', 'Starting a cluster');
+  await site.run(createToken);
   for (const id of ids) {
     site.peers.set(id, ids);
   }
   await Promise.all(ids.map((id) => site.start(id)));
+  await site.run(permit);
   await site.verify();
-  await site.run(withdraw);
 }
 
 export async function addNode(site: Site, id: number): Promise<void> {

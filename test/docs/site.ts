@@ -46,6 +46,11 @@ export function blocksOf(page: string, title: string): string[] {
   return findCodeBlocks(section.text).map(({ code }) => code);
 }
 
+/** Returns loopback addresses in a form that `startNode` treats like those of other machines. */
+async function machineAddresses(count: number): Promise<string[]> {
+  return (await freeAddresses(count)).map((address) => address.replace(/^[^:]+/, '[::ffff:$&]'));
+}
+
 export class Site {
   /** The acknowledged writes that the cluster should have. A restore sets it back. */
   expected: readonly number[] = [];
@@ -60,7 +65,7 @@ export class Site {
   #writeCount = 0;
 
   static async create(t: TestContext): Promise<Site> {
-    return new Site(t, [...(await freeAddresses(MACHINE_COUNT))]);
+    return new Site(t, await machineAddresses(MACHINE_COUNT));
   }
 
   private constructor(t: TestContext, addresses: string[]) {
@@ -121,7 +126,7 @@ export class Site {
   }
 
   async changeAddress(id: number): Promise<void> {
-    const [address = ''] = await freeAddresses(1);
+    const [address = ''] = await machineAddresses(1);
     this.#addresses[id - 1] = address;
   }
 

@@ -1,12 +1,14 @@
 /** Renders the Helm chart, and runs each program with the variables and probes of its pod. */
 
 import assert from 'node:assert/strict';
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
 import { parseAllDocuments } from 'yaml';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
@@ -79,8 +81,8 @@ function renderAll(values: string, { cluster = {}, isUpgrade = false, aliases, h
     '--kube-version=1.30.0',
     `--set=${all}`,
   ];
-  const text = execFileSync('helm', [...args, `--is-upgrade=${isUpgrade}`], { encoding: 'utf8', stdio: 'pipe' });
-  return parseAllDocuments(text).flatMap((document) => document.toJS() ?? []);
+  const output = execFileSync('helm', [...args, `--is-upgrade=${isUpgrade}`], { encoding: 'utf8', stdio: 'pipe' });
+  return parseAllDocuments(output).flatMap((document) => document.toJS() ?? []);
 }
 
 /** Returns the objects by `KIND/NAME`. */
@@ -239,17 +241,50 @@ describe('the Helm chart', { skip }, () => {
     assert.deepEqual(hooksOf('clusterState=existing', { cluster: timedOut }), ['pre ConfigMap']);
   });
 
-  test('warns in its notes whenever a revision leaves the permission for a new cluster', () => {
-    const warns = (values: string, cluster: Cluster): boolean => {
-      const objects = render(`${ETCD},${values}`, { cluster, isUpgrade: true, hasNotes: true });
-      return objects.get('Notes/db').text.includes('clusterState=existing');
+  test('has a Job that outlives Helm in every revision that leaves the permission to the first pod', () => {
+    const withdraws = (values: string, cluster: Cluster): boolean => {
+      const job = render(`${ETCD},${values}`, { cluster, isUpgrade: true }).get('Job/db-withdraw-1');
+      return job !== undefined && job.metadata.annotations?.['helm.sh/hook'] === undefined;
     };
     const timedOut = { firstStart: { data: { CLUSTER_STATE: 'new' } } };
-    assert.equal(warns('image=y', { ...running(ETCD, '---'), ...timedOut }), true);
-    assert.equal(warns('image=y', { ...running(ETCD), ...timedOut }), false);
-    assert.equal(warns('clusterState=new', running(ETCD)), true);
-    assert.equal(warns('maintenance=true', {}), true);
-    assert.equal(warns('maintenance=false', {}), false);
+    assert.equal(withdraws('maintenance=false', {}), true);
+    assert.equal(withdraws('maintenance=true', {}), true);
+    assert.equal(withdraws('image=y', { ...running(ETCD, '---'), ...timedOut }), true);
+    assert.equal(withdraws('image=y', running(ETCD)), false);
+    assert.equal(withdraws('clusterState=new', {}), false);
+  });
+
+  test('lets that Job withdraw the permission once the first pod has been ready', async (t) => {
+    const objects = render(`${ETCD},serviceAccountName=shop`);
+    const { serviceAccountName, containers } = objects.get('Job/db-withdraw-1').spec.template.spec;
+    const { subjects, roleRef } = objects.get('RoleBinding/db-withdraw');
+    assert.deepEqual(subjects, [{ kind: 'ServiceAccount', name: serviceAccountName, namespace: 'shop' }]);
+    const [{ resourceNames, verbs }] = objects.get(`Role/${roleRef.name}`).rules;
+    assert.deepEqual([resourceNames, verbs], [['db-first-start'], ['patch']]);
+
+    // The pod is not ready at first, and the API fails once.
+    const statuses = [503, 200, 500, 200];
+    const requests: string[] = [];
+    const server = createServer(async (request, response) => {
+      requests.push([request.method, request.url, request.headers.authorization, await text(request)].join(' ').trim());
+      response.writeHead(statuses.shift() ?? 500).end();
+    }).listen(0, '127.0.0.1');
+    t.after(() => server.close().closeAllConnections());
+    await once(server, 'listening');
+    const tokenFile = join(temporaryDirectory(), 'token');
+    writeFileSync(tokenFile, 'secret');
+    const [, flag, program, ...urls] = containers[0].command.slice(0, -1);
+    const origin = `http://127.0.0.1:${Object(server.address()).port}`;
+    const localUrls = urls.map((url: string) => origin + new URL(url).pathname);
+    await promisify(execFile)(process.execPath, [flag, program, ...localUrls, tokenFile], { signal: t.signal });
+    const patch = 'PATCH /api/v1/namespaces/shop/configmaps/db-first-start Bearer secret {"data":null}';
+    assert.deepEqual(requests, ['GET /readyz', 'GET /readyz', patch, patch]);
+  });
+
+  test('warns in its notes only while clusterState is new', () => {
+    const warns = (values: string): boolean =>
+      render(`${ETCD},${values}`, { hasNotes: true }).get('Notes/db').text.includes('clusterState=existing');
+    assert.deepEqual(['clusterState=new', 'maintenance=true'].map(warns), [true, false]);
   });
 
   test('gives two dependencies of one parent their own names and selectors, and can be disabled', () => {

@@ -5,6 +5,8 @@ With clusterState=auto, the revision that creates the StatefulSet has three hook
 1. A ConfigMap grants the permission. It is a hook because `helm rollback` would restore an ordinary object.
 2. A Job waits for the first pod. Without --wait, Helm would otherwise run the next hook at once.
 3. An empty ConfigMap of the same name withdraws the permission.
+
+Helm skips the last hook if it times out, so withdraw-permission.yaml withdraws the permission too.
 */}}
 
 {{- /* What this revision does with the permission: grant, withdraw, keep, or nothing if there is none. */}}

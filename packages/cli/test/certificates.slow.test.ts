@@ -8,6 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { startNode } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
+import { firstStart } from '../../../test/support/first-start.ts';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { runCli } from '../src/run-cli.ts';
@@ -57,8 +58,9 @@ test('all certificates and the authority of a loaded cluster are replaced withou
   };
   // Elections that a busy machine causes would say nothing about the rotation.
   const config = { electionTimeoutMinMs: 60_000, electionTimeoutMaxMs: 120_000, proposeTimeoutMs: 60_000 };
-  const start = async (address: string, index: number) => {
+  const start = async (address: string, index: number, options: object = {}) => {
     const node = await startNode({
+      ...options,
       id: index + 1,
       address,
       peers: peers.slice(0, 1),
@@ -74,7 +76,7 @@ test('all certificates and the authority of a loaded cluster are replaced withou
     t.after(() => node.shutdown());
     return node;
   };
-  const leader = await start(peers[0] ?? '', 0);
+  const leader = await firstStart((options) => start(peers[0] ?? '', 0, options));
   const nodes = [leader, await start(peers[1] ?? '', 1), await start(peers[2] ?? '', 2)];
   await leader.changeMembership([1, 2, 3]);
   const client = new ConsensusClient<number, number>({ endpoints: peers, tls: tlsOf('orders'), timeoutMs: 60_000 });

@@ -1,9 +1,10 @@
 /** Runs `zlayer-consensus groups` against real hosts. */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
+import { handleOf } from 'zlayer-consensus/extension';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
@@ -296,21 +297,17 @@ test('status shows the versions during a release, and upgrade shows its progress
   await untilStatus(/\nThe kind cart uses version 2\n(?!Groups on old)/);
 });
 
-test('groups status --check fails while a host would create a second cluster after losing its data', async (t) => {
-  const peers = await freeAddresses(3);
-  const file = join(temporaryDirectory(), 'cluster-state');
-  writeFileSync(file, 'new');
-  const start = async (id: number, options: object): Promise<void> => {
-    const common = { peers, logger: SILENT, kinds, join: true, autopilot: { voters: 3, stableMs: 100 } };
-    const host = await startHost({ directory: null, ...common, id, address: peers[id - 1] ?? '', ...options });
-    t.after(() => host.shutdown());
-  };
-  await start(1, { peers: peers.slice(0, 1), clusterState: { file } });
-  await Promise.all([start(2, {}), start(3, {})]);
-  const check = (): Promise<CommandResult> => runCommand(['groups', 'status', '--check', '--url', peers[1] ?? '']);
-  await until(async () => /^healthy: .*node 1 reports PEERS_OUTDATED/s.test((await check()).output));
+test('groups status --check fails while a host has a health warning', async (t) => {
+  const peers = await freeAddresses(1);
+  const [address = ''] = peers;
+  const host = await startHost({ id: 1, address, peers, directory: null, logger: SILENT, kinds });
+  t.after(() => host.shutdown());
+  const check = (): Promise<CommandResult> => runCommand(['groups', 'status', '--check', '--url', address]);
+  const { health } = handleOf(Object(host.node));
+  health.state('CERTIFICATE_EXPIRING', 'tomorrow');
+  await until(async () => /^healthy: .*node 1 reports CERTIFICATE_EXPIRING/s.test((await check()).output));
   assert.equal((await check()).code, 1);
-  rmSync(file);
+  health.withdraw('CERTIFICATE_EXPIRING');
   await until(async () => (await check()).code === 0);
 });
 

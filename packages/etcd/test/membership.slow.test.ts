@@ -3,8 +3,6 @@ import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
-import { until } from '../../../test/support/until.ts';
-import { SILENT } from '../../consensus/test/support/cluster.ts';
 import { status } from '../src/grpc/status.ts';
 import { Member } from '../src/member/member.ts';
 import { checkHealthy } from '../src/member/member-changes.ts';
@@ -69,20 +67,6 @@ test('remembers an added member across a restart, and promotes it at its updated
     .wait(60_000)
     .metrics(() => storeNodeOf(first.keys).voterCount() === 2);
   assert.equal(find(await list(first), ID)?.name, 'n2');
-});
-
-test('only logs that the first member of a grown cluster lists no other member', async (t) => {
-  const [n1 = '', n2 = ''] = await peerUrls(2);
-  const warnings: string[] = [];
-  const logger = { ...SILENT, warn: (_fields: object, message: string) => void warnings.push(message) };
-  const first = await startMember(t, { name: 'n1', advertisePeerUrl: n1, logger });
-  await call(first, 'Add', { peerURLs: [n2] });
-  await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
-  await until(() =>
-    warnings.some((line) => /^PEERS_OUTDATED: .*hint: list all members in --initial-cluster/.test(line)),
-  );
-  const { reasons } = storeNodeOf(first.keys).health();
-  assert.ok(reasons.every(({ code }) => code !== 'PEERS_OUTDATED'));
 });
 
 test('lists a member under its updated URL, before and after it restarts there', async (t) => {

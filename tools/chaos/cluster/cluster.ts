@@ -1,5 +1,5 @@
 /** Starts, kills, pauses and queries the node processes. Each node occupies a slot: an address and a disk. */
-import { mkdir } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ConsensusConfig } from 'zlayer-consensus';
@@ -101,6 +101,10 @@ export class Cluster {
 
   /** Starts all nodes, and waits until they serve as one cluster. A database starts from `importFile`. */
   async form(importFile?: string): Promise<void> {
+    for (const member of this.members) {
+      await mkdir(this.directoryOf(member), { recursive: true });
+      await writeFile(join(this.directoryOf(member), 'create-cluster'), '');
+    }
     await Promise.all(this.members.map((member) => this.start(member, importFile)));
     await Promise.all(this.members.map((member) => this.call(member, 'serve', { timeoutMs: FORM_MS }, FORM_MS)));
   }

@@ -23,7 +23,10 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
   const fileSystem = reportingFileSystem(reporter);
   const learner = await startDurableNode({ id: 2, directory: join(directory, 'learner'), kind, hub, fileSystem });
   reporter.report('opened', 0);
-  await leader.node.bootstrapIfNeeded({ peers: [leader.node.address] });
+  await leader.node.bootstrapIfNeeded({
+    peers: [leader.node.address],
+    clusterState: () => (leader.node.isInitialized() ? 'existing' : 'new'),
+  });
   await whenLeading(leader.node);
   // On a busy machine the leader may step down during the change.
   while (!leader.node.learnerIds().includes(2)) {

@@ -178,7 +178,7 @@ describe('the checker of a learner', () => {
     const start = (id: number, name: string) =>
       startDurableNode({ id, directory: join(directory, name), kind: 'memory', hub });
     const [{ node: leader }, { node: learner }] = [await start(1, 'leader'), await start(2, 'learner')];
-    await leader.bootstrapIfNeeded({ peers: [leader.address] });
+    await leader.bootstrap();
     await whenLeading(leader);
     await leader.addLearner(2, addressOf(2));
     await learner.wait().appliedIndexAtLeast(leader.metrics().lastLogIndex);

@@ -102,7 +102,12 @@ export class Operator {
     if (autopilot !== null) {
       void callNode(node, (kvNode) => manageItself({ cluster: this.#cluster, node, kvNode, autopilot }));
     }
-    const call = callNode(node, (kvNode) => kvNode.bootstrapIfNeeded({ peers }));
+    const call = callNode(node, (kvNode) => {
+      // A node that starts alone adds members only once it has lost its permission to create a cluster.
+      const clusterState = (): 'new' | 'existing' =>
+        peers.length === 1 && kvNode.isInitialized() ? 'existing' : 'new';
+      return kvNode.bootstrapIfNeeded({ peers, clusterState });
+    });
     void call.then((result) => {
       if (result.isOk || PROGRAM_ENDS.has(result.code)) {
         return;

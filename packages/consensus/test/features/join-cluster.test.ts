@@ -1,6 +1,7 @@
 /** Nodes that add themselves to a cluster, without an operator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { firstStart } from '../../../../test/support/first-start.ts';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { NoClusterError } from '../../src/base/errors.ts';
@@ -73,8 +74,9 @@ test('makes the second of two nodes with the same ID wait, and logs why', async 
   const peers = await freeAddresses(3);
   const logged = Promise.withResolvers<void>();
   const stop = new AbortController();
-  const start = async (id: number, address = '') => {
+  const start = async (id: number, address = '', options: object = {}) => {
     const node = await startNode({
+      ...options,
       id,
       address,
       peers: peers.slice(0, 1),
@@ -92,7 +94,7 @@ test('makes the second of two nodes with the same ID wait, and logs why', async 
     t.after(() => node.shutdown());
     return node;
   };
-  const leader = await start(1, peers[0]);
+  const leader = await firstStart((options) => start(1, peers[0], options));
   await start(2, peers[1]);
   const twin = start(2, peers[2]);
   await logged.promise;

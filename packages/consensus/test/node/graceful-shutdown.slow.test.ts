@@ -97,6 +97,7 @@ test('stopOnSignals keeps the server of a mounted node open, rejects new writes 
       id: 1,
       address: '${address}',
       peers: ['${address}'],
+      directory: null,
       initialState: () => ({ visits: 0 }),
       apply: (state) => ++state.visits,
       listen: (given) => {

@@ -92,6 +92,20 @@ describe('a node that was restored', () => {
   });
 });
 
+test('a restore permits a new cluster on other addresses than loopback, once', async (t) => {
+  const open = await newCluster(t, 1, OPTIONS);
+  await restoreFile(fileWith(t, 'a'), open.directoryOf(1));
+  const address = 'node-1.example:9000';
+  const database = await open(1, {
+    address,
+    peers: [address],
+    authToken: 'the-cluster-secret',
+    listen: () => undefined,
+  });
+  assert.deepEqual(await textsOf(database), ['a']);
+  assert.equal(existsSync(join(open.directoryOf(1), 'create-cluster')), false);
+});
+
 describe('a restore that was killed', () => {
   test('prevents the node from starting, and can be repeated', async (t) => {
     const open = await newCluster(t, 1, OPTIONS);
@@ -101,7 +115,7 @@ describe('a restore that was killed', () => {
     cpSync(join(other, 'db-restored'), join(directory, 'unfinished-restore', 'db-restored'));
     await assert.rejects(open(1), { code: 'STORAGE', message: /restore .* did not finish: restore again/ });
     await restoreFile(file, directory);
-    assert.deepEqual(readdirSync(directory), ['db-restored']);
+    assert.deepEqual(readdirSync(directory), ['create-cluster', 'db-restored']);
     assert.deepEqual(await textsOf(await open(1)), ['a']);
   });
 });
@@ -110,5 +124,5 @@ test('restore treats a directory with only lost+found as empty', async (t) => {
   const directory = newPath(t);
   mkdirSync(join(directory, 'lost+found'), { recursive: true });
   await restoreFile(fileWith(t, 'a'), directory);
-  assert.deepEqual(readdirSync(directory), ['db-restored', 'lost+found']);
+  assert.deepEqual(readdirSync(directory), ['create-cluster', 'db-restored', 'lost+found']);
 });

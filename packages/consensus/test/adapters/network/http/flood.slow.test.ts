@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { firstStart } from '../../../../../../test/support/first-start.ts';
 import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
 import { UNAUTHENTICATED_CONNECTIONS_MAX } from '../../../../src/adapters/network/http/connection-limits.ts';
 import { ConsensusClient } from '../../../../src/features/client/index.ts';
@@ -39,7 +40,7 @@ test('a cluster keeps its leader and serves new clients while idle connections e
     return node;
   };
   // Node 1 starts alone, so it leads without waiting for an election timeout.
-  const leader = await start(1, first, { clientAddress, operationsAddress });
+  const leader = await firstStart((options) => start(1, first, { ...options, clientAddress, operationsAddress }));
   const nodes = [leader, await start(2, second, { join: true }), await start(3, third, { join: true })];
   await leader.changeMembership([1, 2, 3], LIMIT);
   const { currentTerm } = leader.metrics();
