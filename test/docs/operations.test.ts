@@ -17,7 +17,7 @@ const address = process.env.ADDRESS;
 const apply = (lines, line) => lines.push(line);
 const server = createServer();
 const listen = (service) => server.on('request', (request, response) => service(request, response, () => serve(response)));
-const node = await createNode({ id: 1, address, peers: [address], directory: null, initialState: () => [], apply, listen });
+const node = await createNode({ id: 1, address, peers: [address], directory: null, initialState: () => [], apply, listen, allowUnauthenticatedLoopback: true });
 async function serve(response) {
   const wasReady = isReady();
   process.kill(process.pid, 'SIGTERM');

@@ -32,7 +32,10 @@ describe('createNode', () => {
     const peers = await freeAddresses(2);
     const mount = async (index: number) => {
       const server = createServer();
-      const { node } = await createCounter(t, peers, index, { listen: (service) => server.on('request', service) });
+      const { node } = await createCounter(t, peers, index, {
+        allowUnauthenticatedLoopback: true,
+        listen: (service) => server.on('request', service),
+      });
       t.after(() => server.close());
       const open = () => once(server.listen(Number(node.address.split(':')[1]), '127.0.0.1'), 'listening');
       return { node, open };

@@ -100,6 +100,7 @@ test('stopOnSignals keeps the server of a mounted node open, rejects new writes 
       directory: null,
       initialState: () => ({ visits: 0 }),
       apply: (state) => ++state.visits,
+      allowUnauthenticatedLoopback: true,
       listen: (given) => {
         service = given;
         return once(server.listen(${address.split(':')[1]}, '${address.split(':')[0]}'), 'listening');

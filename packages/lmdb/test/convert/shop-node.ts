@@ -96,7 +96,7 @@ let checksum: (() => unknown) | undefined;
 function start(): Promise<object> {
   const { id, peers, directory, isHidden, isFatal } = options;
   const address = peers[id - 1] ?? '';
-  const hidden = isHidden === true && { listen: () => undefined };
+  const hidden = isHidden === true && { listen: () => undefined, allowUnauthenticatedLoopback: true };
   const common = { id, address, peers, directory, join: options.join, logger: SILENT, ...hidden };
   switch (options.program) {
     case 'memory-app': {
