@@ -83,7 +83,8 @@ function describeError(error: unknown): string {
   }
   const { cause, message } = error;
   if (error instanceof CommanderError) {
-    return message.replace(/^error: /, '');
+    // The value of an unknown option, such as `--token=VALUE`, may be a secret.
+    return message.replace(/^error: /, '').replace(/^(unknown option '[^=]*)=.*/s, "$1'");
   }
   return cause instanceof Error && !message.includes(cause.message) ? `${message} (${cause.message})` : message;
 }

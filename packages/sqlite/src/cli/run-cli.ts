@@ -52,6 +52,8 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
     .description('Serves, queries, verifies, compares, backs up and restores replicated SQLite databases.')
     .addHelpText('afterAll', HELP_FOOTER)
     .configureOutput({ writeOut: (text) => print(text.trimEnd()), writeErr: (text) => printError(text.trimEnd()) })
+    // The value of an unknown option, such as `--token=VALUE`, may be a secret.
+    .configureOutput({ outputError: (text, write) => write(text.replace(/(unknown option '[^=]*)=.*/s, "$1'")) })
     .exitOverride();
   addServeCommand(program, print);
   program

@@ -81,13 +81,12 @@ export function resolveClientOptions<Request, Response>(
   const token = 'authToken' in options ? { authToken: options.authToken as AuthToken } : {};
   const network = options.network ?? new HttpNetwork({ ...token, allowPlainToken, ...(tls && { tls }) });
   if (!Array.isArray(endpoints) || endpoints.length === 0) {
-    throw new ConfigError([
-      { field: 'endpoints', value: endpoints, rule: 'must be the addresses of one or more nodes' },
-    ]);
+    // The errors omit the value, because a URL may contain a token.
+    throw new ConfigError([{ field: 'endpoints', rule: 'must be an array of the addresses of one or more nodes' }]);
   }
   const violatedRule = endpoints.map((address) => network.addressProblem(address)).find((rule) => rule !== null);
   if (violatedRule !== undefined) {
-    throw new ConfigError([{ field: 'endpoints', value: endpoints, rule: violatedRule }]);
+    throw new ConfigError([{ field: 'endpoints', rule: violatedRule }]);
   }
   if (!Number.isFinite(timeoutMs) || timeoutMs <= 0) {
     throw new ConfigError([{ field: 'timeoutMs', value: timeoutMs, rule: 'must be a positive number of ms' }]);
