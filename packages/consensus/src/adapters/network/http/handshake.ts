@@ -6,6 +6,8 @@
  *    lets the peer's `raftService` find the HTTP server in which it is mounted.
  * 2. The upgrade: `GET /stream`, with the identities of both nodes, returns 101 and is followed by frames. An upgrade
  *    without identities only tests whether upgrades get through.
+ *
+ * With a token, each step begins with the exchange in `token-proof.ts`.
  */
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
@@ -26,6 +28,7 @@ import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../../codec
 import type { NodeFor } from './auth.ts';
 import { type Attempt, call, codeOf, errorOf, isCredentialRejected, isFromNode, type Upgraded } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
+import { proofHeaders } from './proof-server.ts';
 import { type PeerStreams, ServerStream } from './server-stream.ts';
 import {
   HEADERS,
@@ -45,12 +48,12 @@ import {
  * caller.
  */
 export async function requestHandshake(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
-  const { config, addr } = attempt;
+  const { config, addr, expected } = attempt;
   const callBack = toHeaders({ from: caller?.nodeId, fromInstanceId: caller?.instanceId, callBack: caller?.addr });
   const response = await call(attempt, {
     method: 'POST',
     route: ROUTES.handshake,
-    headers: { ...callBack, 'content-length': '0' },
+    headers: { ...callBack, ...toHeaders({ to: expected.nodeId }), 'content-length': '0' },
     // Allow twice the time if the peer must first open a connection back to the caller.
     timeoutMs: config.connectTimeoutMs * (caller === null ? 1 : 2),
   });
@@ -88,7 +91,7 @@ export async function isPeerGone({ config, peer, identity }: ConnectionDeps, sig
       {
         method: 'POST',
         route: ROUTES.handshake,
-        headers: { 'content-length': '0' },
+        headers: { ...toHeaders({ to: peer.nodeId }), 'content-length': '0' },
         timeoutMs: config.connectTimeoutMs,
       },
     );
@@ -120,8 +123,14 @@ export async function handleHandshake(
   if (caller !== null) {
     await inbound.callBack(caller, { signal });
   }
+  const response = inbound.handshakeResponse();
+  const isForOtherNode = headers[HEADERS.to] !== undefined && nodeIdIn(headers, 'to') !== response.nodeId;
+  if (isForOtherNode) {
+    // A server at that node's address may have relayed the request. The caller needs only to learn who has responded.
+    return encodeHandshakeResponse({ ...response, members: new Map(), addresses: [], bootstrapInfo: null });
+  }
   // With `clientsOnly`, omit the members' addresses, so that a client uses only the endpoints that it was given.
-  return encodeHandshakeResponse({ ...inbound.handshakeResponse(), ...(clientsOnly && { addresses: [] }) });
+  return encodeHandshakeResponse({ ...response, ...(clientsOnly && { addresses: [] }) });
 }
 
 function callerIn(headers: IncomingHttpHeaders): Peer {
@@ -222,7 +231,8 @@ export function acceptStream(
   }
   const envelope = envelopeIn(headers);
   const inbound = nodeFor(envelope?.from ?? null);
-  const lines = Object.entries({ ...UPGRADE, ...NODE_HEADERS }).map((line) => line.join(': '));
+  const proof = proofHeaders(request, { status: 101, headers: NODE_HEADERS, body: new Uint8Array(0) });
+  const lines = Object.entries({ ...UPGRADE, ...NODE_HEADERS, ...proof }).map((line) => line.join(': '));
   const responseHead = `HTTP/1.1 101 Switching Protocols\r\n${lines.join('\r\n')}\r\n\r\n`;
   if (envelope === null) {
     socket.end(responseHead, () => socket.destroy());
