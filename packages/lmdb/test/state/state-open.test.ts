@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
-import { cpSync, statSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import fileSystem, { type FileHandle, open } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { test } from 'node:test';
+import { openStateReader } from '../../src/state-reader.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
 test('syncs the name of a state that a killed process installed, before removing the old state', async (context) => {
@@ -36,3 +37,13 @@ test('refuses to open a state whose lock file it may not write', async (context)
   }
   await openMachine(context, directory);
 });
+
+for (const name of ['log', 'data.mdb']) {
+  test(`the offline reader reports an unreadable file ${name} as a StorageError`, async (context) => {
+    const directory = makeDirectory(context);
+    await (await openMachine(context, directory)).close();
+    rmSync(`${directory}/state-1/${name}`);
+    mkdirSync(`${directory}/state-1/${name}/child`, { recursive: true });
+    await assert.rejects(openStateReader(`${directory}/state-1`, { isInUse: false }), { code: 'STORAGE' });
+  });
+}
