@@ -4,6 +4,7 @@ import { BackgroundTask } from '../base/background-task.ts';
 import type { Environment } from '../base/environment.ts';
 import type { LogStore } from '../base/ports/log-store.ts';
 import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
+import type { InPlaceSnapshot } from '../base/ports/state-machine.ts';
 
 /** Used space is measured less often than free space, because that requires the size of every file. */
 const USED_BYTES_INTERVAL_MS = 10_000;
@@ -17,6 +18,7 @@ export type DiskStatus = Readonly<Pick<DiskSpace, 'hasSpace' | 'freeBytes' | 'us
 export interface DiskSpaceDeps {
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
+  readonly stateMachine?: { readonly inPlaceSnapshot?: InPlaceSnapshot | undefined };
 }
 
 export class DiskSpace {
@@ -24,7 +26,7 @@ export class DiskSpace {
   freeBytes: number | null = null;
   /** Space used by the log and the snapshots; `null` while unknown. */
   usedBytes: number | null = null;
-  /** False if the last successful measurement found less than `minFreeDiskBytes` free. */
+  /** False if the last successful measurement found less than `minFreeDiskBytes` free, with the state's reusable space. */
   hasSpace = true;
   readonly #env: DiskSpaceEnvironment;
   readonly #deps: DiskSpaceDeps;
@@ -48,12 +50,12 @@ export class DiskSpace {
   }
 
   async #measure(): Promise<void> {
-    const { config, clock } = this.#env;
+    const { clock } = this.#env;
     const { logStore, snapshotStore } = this.#deps;
     const free = await Promise.all([logStore.freeBytes?.(), snapshotStore.freeBytes?.()]);
     const known = free.filter((bytes) => bytes !== undefined);
     this.freeBytes = known.length === 0 ? null : Math.min(...known);
-    this.hasSpace = known.every((bytes) => bytes >= config.minFreeDiskBytes);
+    this.hasSpace = known.every((bytes) => this.#isEnough(bytes));
     if (clock.nowMs() >= this.#usedBytesDueMs) {
       this.#usedBytesDueMs = clock.nowMs() + USED_BYTES_INTERVAL_MS;
       const used = await Promise.all([logStore.usedBytes?.(), snapshotStore.usedBytes?.()]);
@@ -61,6 +63,16 @@ export class DiskSpace {
       this.usedBytes = sizes.length === 0 ? null : sizes.reduce((sum, bytes) => sum + bytes);
     }
     this.#hasFailed = false;
+  }
+
+  #isEnough(freeBytes: number): boolean {
+    const { minFreeDiskBytes } = this.#env.config;
+    if (freeBytes >= minFreeDiskBytes) {
+      return true;
+    }
+    // The log cannot use the space in the state's files, so half of the reserve must really be free.
+    const reusableBytes = this.#deps.stateMachine?.inPlaceSnapshot?.reusableBytes?.() ?? 0;
+    return freeBytes + Math.min(reusableBytes, minFreeDiskBytes / 2) >= minFreeDiskBytes;
   }
 
   /**
