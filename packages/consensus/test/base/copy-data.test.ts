@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { copyOfData } from '../../src/base/copy-data.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { copyOfData, copyOfResult, copyOfWatched } from '../../src/base/copy-data.ts';
 
 test('copies all values and shares no mutable objects', () => {
   const shared = { n: 1 };
@@ -37,5 +38,26 @@ test('returns class instances and primitive values unchanged', () => {
   assert.equal(copyOfData([account])[0], account);
   for (const value of [1, 'a', null, undefined, 5n, true]) {
     assert.equal(copyOfData(value), value);
+  }
+});
+
+test('copies a value of any depth, but refuses to watch one that could not be compared', () => {
+  const wrappers = [
+    (inner: unknown) => ({ inner }),
+    (inner: unknown) => [inner],
+    (inner: unknown) => new Set([inner]),
+    (inner: unknown) => new Map([[0, inner]]),
+  ];
+  const innerOf = (value: object): object =>
+    ('values' in value ? [...Object(value).values()] : Object.values(value))[0];
+  for (const wrap of wrappers) {
+    const leaf = { n: 1 };
+    const nested = (depth: number): object => Array.from({ length: depth }).reduce<object>(wrap, leaf);
+    for (const copy of [copyOfData, copyOfResult]) {
+      const found = Array.from({ length: 20_000 }).reduce<object>(innerOf, copy(nested(20_000)));
+      assert.deepEqual([found, found === leaf], [leaf, false]);
+    }
+    assert.ok(isDeepStrictEqual(copyOfWatched(nested(1023)), nested(1023)));
+    assert.throws(() => copyOfWatched(nested(20_000)), { name: 'TypeError', message: /deeper than 1024 levels/ });
   }
 });
