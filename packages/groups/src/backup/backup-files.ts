@@ -22,6 +22,8 @@ const MANIFEST = 'manifest.jsonl';
 /** Version 2 adds `SnapshotInfo.clusterVersion`. Version 1, which lacks that field, is still read. */
 const FORMAT_VERSION = 2;
 const NEWLINE = 0x0a;
+/** The longest last line of a manifest. The whole file has no limit, because it grows with the number of groups. */
+const LAST_LINE_BYTES_MAX = 4096;
 
 const manifestEntry = is.object<ManifestEntry>({
   kind: is.string,
@@ -119,9 +121,8 @@ export class BackupFiles {
     // Listing the directory fails if it does not exist, so that a wrong path is not reported as a corrupt backup.
     await this.#fileSystem.list(this.#directory);
     const file = await this.#open(path);
-    const bytes = await file
-      .sizeBytes()
-      .then((sizeBytes) => file.read(0, sizeBytes))
+    const bytes = await checkManifest(file, path)
+      .then((entryBytes) => file.read(0, entryBytes))
       .finally(() => file.close());
     const lines: Uint8Array[] = [];
     let start = 0;
@@ -130,14 +131,6 @@ export class BackupFiles {
       const end = newline === -1 ? bytes.byteLength : newline + 1;
       lines.push(bytes.subarray(start, end));
       start = end;
-    }
-    const lastLine = lines.pop();
-    // `Object` turns `null` into `{}`, so a last line that is missing or not JSON fails the checks below.
-    const { version, checksum } = Object(parseLine(lastLine));
-    rejectNewerFormat(path, version, FORMAT_VERSION);
-    const isKnownVersion = version === 1 || version === FORMAT_VERSION;
-    if (!isKnownVersion || checksum !== crcOf(lines)) {
-      throw new CorruptionError(`${path} is corrupt or truncated; use another backup`);
     }
     return lines.map((line) => is.validate(manifestEntry, parseLine(line), path));
   }
@@ -167,12 +160,39 @@ export class BackupFiles {
   }
 }
 
+/**
+ * Checks the version and the checksum of a manifest without holding it in memory. Returns its size without the last line.
+ * @throws CorruptionError
+ */
+async function checkManifest(file: OpenFile, path: string): Promise<number> {
+  const corrupt = (): Error => new CorruptionError(`${path} is corrupt or truncated; use another backup`);
+  const sizeBytes = await file.sizeBytes();
+  const tailStart = Math.max(0, sizeBytes - LAST_LINE_BYTES_MAX);
+  const tail = await file.read(tailStart, sizeBytes - tailStart);
+  const lastLineStart = tail.subarray(0, -1).lastIndexOf(NEWLINE) + 1;
+  // `Object` turns `null` into `{}`, so a last line that is missing or not JSON fails the checks below.
+  const { version, checksum } = Object(parseLine(tail.subarray(lastLineStart)));
+  rejectNewerFormat(path, version, FORMAT_VERSION);
+  if (version !== 1 && version !== FORMAT_VERSION) {
+    throw corrupt();
+  }
+  const entryBytes = tailStart + lastLineStart;
+  let actual = 0;
+  for (let offset = 0; offset < entryBytes; offset += PART_BYTES) {
+    actual = crcOf([await file.read(offset, Math.min(PART_BYTES, entryBytes - offset))], actual);
+  }
+  if (actual !== checksum) {
+    throw corrupt();
+  }
+  return entryBytes;
+}
+
 function lineOf(value: object): Uint8Array {
   return Buffer.from(`${JSON.stringify(value)}\n`);
 }
 
 /** Returns `null` unless the line is JSON. */
-function parseLine(line: Uint8Array | undefined): unknown {
+function parseLine(line: Uint8Array): unknown {
   try {
     return JSON.parse(new TextDecoder().decode(line));
   } catch {
