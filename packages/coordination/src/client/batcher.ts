@@ -4,8 +4,8 @@ import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 
 export interface BatcherDeps<Request, Response> {
   /**
-   * Sends a batch and resolves with one response per request. After `PAYLOAD_TOO_LARGE` or `PERMISSION_DENIED`, the
-   * requests are sent again individually. The signal aborts when the callers of all requests have aborted.
+   * Sends a batch and resolves with one response per request. After `PAYLOAD_TOO_LARGE`, `PERMISSION_DENIED` or
+   * `NO_SPACE`, the requests are sent again individually. The signal aborts when the callers of all requests have aborted.
    */
   readonly send: (requests: readonly Request[], signal: AbortSignal | undefined) => Promise<readonly Response[]>;
   readonly requestsMax: number;
@@ -110,7 +110,7 @@ export class Batcher<Request, Response> {
       }
     } catch (error) {
       const mayConcernOneRequest =
-        ConsensusError.is(error) && ['PAYLOAD_TOO_LARGE', 'PERMISSION_DENIED'].includes(error.code);
+        ConsensusError.is(error) && ['PAYLOAD_TOO_LARGE', 'PERMISSION_DENIED', 'NO_SPACE'].includes(error.code);
       if (batch.length > 1 && mayConcernOneRequest) {
         await Promise.all(batch.map((each) => this.#send([each])));
         return;

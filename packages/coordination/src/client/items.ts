@@ -1,7 +1,9 @@
 /** The application's view of the store: string keys, `Buffer` values and prefix ranges. */
 
 import { types } from 'node:util';
+import { OPERATIONS_MAX } from '../core/check-request.ts';
 import type { KeyRange, KeyValue, TransactionRequest } from '../core/requests.ts';
+import { CoordinationError } from '../errors.ts';
 import type { WatchedRevision } from '../watch/watcher.ts';
 
 /** A key with its value and metadata. */
@@ -32,10 +34,20 @@ export type WithStrings<T> = T extends Uint8Array
 /** The argument of `Keys.txn`. */
 export type Transaction = WithStrings<Omit<TransactionRequest, 'type'>>;
 
-/** Converts the strings of a transaction to bytes. It leaves everything else to `checkRequest`. */
-export function withBytes(part: unknown): unknown {
+/**
+ * Converts the strings of a transaction to bytes. It leaves everything else to `checkRequest`.
+ * @param depth The number of arrays that enclose `part`.
+ * @throws CoordinationError `TOO_MANY_OPERATIONS` if it is nested deeper than a valid transaction can be
+ */
+export function withBytes(part: unknown, depth = 0): unknown {
+  if (depth > OPERATIONS_MAX) {
+    throw new CoordinationError(
+      'TOO_MANY_OPERATIONS',
+      `the transaction is nested deeper than ${OPERATIONS_MAX} levels`,
+    );
+  }
   if (Array.isArray(part)) {
-    return part.map(withBytes);
+    return part.map((each) => withBytes(each, depth + 1));
   }
   if (typeof part !== 'object' || part === null) {
     return part;
@@ -46,7 +58,7 @@ export function withBytes(part: unknown): unknown {
     if (isBytesField && (typeof value === 'string' || types.isUint8Array(value))) {
       return [name, Buffer.from(value)];
     }
-    return [name, ['compare', 'success', 'failure'].includes(name) ? withBytes(value) : value];
+    return [name, ['compare', 'success', 'failure'].includes(name) ? withBytes(value, depth) : value];
   });
   return Object.fromEntries(converted);
 }

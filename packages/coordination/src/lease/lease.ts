@@ -2,7 +2,7 @@
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
 import type { TimerHandle } from 'zlayer-consensus/ports';
 import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
-import { checkRequest } from '../core/check-request.ts';
+import { checkRequest, checkTtl } from '../core/check-request.ts';
 import type { GrantRequest, Response } from '../core/requests.ts';
 import { CoordinationError, rejectionError } from '../errors.ts';
 import { REQUEST_RETRY_MS } from '../retry-policy.ts';
@@ -53,6 +53,7 @@ export async function grantLease(
   const { ttlMs } = terms;
   const id = newLeaseId(random);
   const request: GrantRequest = { type: 'grant', lease: id, ...terms };
+  checkTtl(ttlMs);
   checkRequest(request);
   if (ttlMs < TTL_MS_MIN) {
     const message = `a lease of ${ttlMs} ms is too short to be renewed in time; 'ttlMs' must be at least ${TTL_MS_MIN}`;
