@@ -19,7 +19,7 @@ for (const [code, needsLeader, isEnded] of [
     // A learner still reports a leader after it has lost contact with it.
     const node = { leaderId: () => 1, health: () => ({ reasons: [{ code }] }) };
     const fail = t.mock.fn();
-    const listener = { onMessage: () => undefined, onEnd: () => undefined };
+    const listener = { onMessage: () => undefined, finish: async () => undefined, onEnd: () => undefined };
     // The casts are safe: a stream without messages uses no other members of these objects.
     bidiStream({ node } as never, () => listener)({ headers: { hasleader: String(needsLeader) }, fail } as never);
     t.mock.timers.tick(5000);

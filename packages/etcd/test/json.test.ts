@@ -50,3 +50,13 @@ test('passes on the metadata headers and the authorization of a request, and no 
   const headers = { 'grpc-metadata-hasleader': 'true', authorization: 'a', token: 'b', host: 'c' };
   assert.deepEqual(metadataOf(headers), { hasleader: 'true', authorization: 'a' });
 });
+
+test('refuses a quoted 64-bit integer with a fraction or an exponent, at any depth', () => {
+  const txn = methodsOf('etcdserverpb.KV').get('Txn')?.request ?? assert.fail();
+  for (const text of ['"1.234567890123456789e18"', '"7587869487163421701.0"', '"1\\u00453"']) {
+    assert.throws(() => parsePut(`{"lease": ${text}}`), /lease must be an integer without a fraction/);
+    assert.throws(() => jsonToBinary(txn, `{"success": [{"request_put": {"lease": ${text}}}]}`), /without a fraction/);
+    assert.throws(() => jsonToBinary(txn, `{"compare": [{"modRevision": ${text}}]}`), /mod_revision must be/);
+  }
+  assert.equal(parsePut('{"key": "1e10", "lease": null}').key?.toString('base64'), '1e10');
+});

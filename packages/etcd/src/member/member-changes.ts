@@ -171,9 +171,16 @@ async function changeRecords(
   return members;
 }
 
+/** The longest text of a member's peer URLs, taken together. */
+const PEER_URLS_LENGTH_MAX = 4096;
+
 function checkPeerUrls(peerUrls: readonly string[], others: readonly ListedMember[]): void {
   const isValid = (url: string): boolean =>
     /^https?:\/\/[^/?#]+$/.test(url) && URL.canParse(url) && new URL(url).port !== '';
+  if (peerUrls.join().length > PEER_URLS_LENGTH_MAX) {
+    const details = `etcdserver: the peer URLs exceed ${PEER_URLS_LENGTH_MAX} characters`;
+    throw new StatusError(status.INVALID_ARGUMENT, details);
+  }
   if (peerUrls.length === 0 || !peerUrls.every(isValid)) {
     throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: given member URLs are invalid');
   }

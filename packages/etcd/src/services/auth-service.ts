@@ -1,6 +1,7 @@
 /** `etcdserverpb.Auth`: manages users and roles, and issues tokens. `guard.ts` enforces the permissions. */
 import { systemClock } from 'zlayer-consensus/toolkit';
 import type { Service } from '../grpc/grpc-server.ts';
+import { StatusError, status } from '../grpc/status.ts';
 import {
   type AuthRole,
   type AuthState,
@@ -26,6 +27,9 @@ interface PasswordMessage extends Named<'name' | 'password' | 'hashedPassword'> 
 
 const ROOT_PERMISSION = { permType: PERMISSION_TYPES.readWrite, key: new Uint8Array(0), rangeEnd: Uint8Array.of(0) };
 
+/** The longest name of a user or role, password of a login, or key of a permission. */
+const FIELD_BYTES_MAX = 4096;
+
 export function authService(member: Member, tokens: Tokens): Service {
   const passwords = new Passwords();
   return { ...sessionMethods(member, passwords, tokens), ...userMethods(member, passwords), ...roleMethods(member) };
@@ -50,6 +54,7 @@ function sessionMethods(member: Member, passwords: Passwords, tokens: Tokens): S
       read(member, ({ tokenKey, revision }) => ({ enabled: tokenKey !== null, authRevision: revision })),
     ),
     Authenticate: cancellable(async ({ name, password }: PasswordMessage, { signal }) => {
+      checkLength('password', password);
       const auth = await member.read('linearizable', () => member.setting('auth'));
       if (auth.tokenKey === null) {
         throw authError('notEnabled');
@@ -82,6 +87,7 @@ function userMethods(member: Member, passwords: Passwords): Service {
     }));
   return {
     UserAdd: unary(async (message: PasswordMessage, caller) => {
+      checkLength('user name', message.name);
       const user = { name: message.name, password: await store(message), roles: [] };
       return await change(member, caller, ({ users }) => {
         if (user.name === '') {
@@ -130,6 +136,7 @@ function roleMethods(member: Member): Service {
   return {
     RoleAdd: unary(({ name }: Named<'name'>, caller) =>
       change(member, caller, ({ roles }) => {
+        checkLength('role name', name);
         if (name === '') {
           throw authError('roleEmpty');
         }
@@ -156,6 +163,8 @@ function roleMethods(member: Member): Service {
       if (perm === null) {
         throw authError('permissionNotGiven');
       }
+      checkLength('key', perm.key);
+      checkLength('range end', perm.rangeEnd);
       const end = endOf(perm);
       const isEmptyRange = end !== null && Buffer.compare(perm.key, end) >= 0;
       if (perm.key.byteLength === 0 || isEmptyRange) {
@@ -174,6 +183,12 @@ function roleMethods(member: Member): Service {
       }),
     ),
   };
+}
+
+function checkLength(field: string, value: string | Uint8Array): void {
+  if (Buffer.byteLength(value) > FIELD_BYTES_MAX) {
+    throw new StatusError(status.INVALID_ARGUMENT, `etcdserver: the ${field} exceeds ${FIELD_BYTES_MAX} bytes`);
+  }
 }
 
 function read(member: Member, query: (auth: AuthState) => object): Promise<object> {

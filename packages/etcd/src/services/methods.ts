@@ -84,11 +84,8 @@ export interface BidiCall {
 
 export interface Listener<Request> {
   onMessage(message: Request): void;
-  /**
-   * Called when the client has finished sending. The call ends when the promise resolves. Without this method, the call
-   * stays open.
-   */
-  finish?(): Promise<unknown>;
+  /** Called when the client has finished sending. The call ends when the promise resolves. */
+  finish(): Promise<unknown>;
   /** Called once when the call ends, for any reason. */
   onEnd(): void;
 }
@@ -142,9 +139,17 @@ export function bidiStream<Request>(
       }
     });
     return {
-      // Safe: the message was decoded with this method's request type.
-      onMessage: (message) => listener.onMessage(message as Request),
-      onEnd: () => void listener.finish?.().then(() => end(() => call.end())),
+      onMessage: (message) => {
+        if (!hasEnded) {
+          // Safe: the message was decoded with this method's request type.
+          listener.onMessage(message as Request);
+        }
+      },
+      onEnd: () => {
+        if (!hasEnded) {
+          void listener.finish().then(() => end(() => call.end()));
+        }
+      },
       onCancel: () => end(() => undefined),
     };
   };

@@ -2,6 +2,7 @@
  * Protobuf's JSON format, with the options of etcd's gateway (`embed/serve.go`): output has the original field names,
  * and unknown fields are ignored.
  */
+import protobuf from 'protobufjs';
 import protojson from 'protobufjs/ext/protojson.js';
 import type { MessageCodec } from './schema.ts';
 
@@ -42,8 +43,28 @@ export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
     const withSmallNumbers = replacing(() => '0');
     protojson.fromJsonString(type, withSmallNumbers, OPTIONS);
   }
+  const message = protojson.fromJsonString(type, exact, OPTIONS);
+  checkQuotedIntegers(type, JSON.parse(exact));
   // Safe: on Node.js, protobufjs returns a Buffer.
-  return type.encode(protojson.fromJsonString(type, exact, OPTIONS)).finish() as Buffer;
+  return type.encode(message).finish() as Buffer;
+}
+
+/**
+ * Refuses a quoted 64-bit integer with a fraction or an exponent, as etcd 3.4 does. protobufjs would round it.
+ * @param json Must be a valid message, which limits its depth.
+ */
+function checkQuotedIntegers(type: protobuf.Type, json: Readonly<Record<string, unknown>>): void {
+  for (const { name, protoName, resolvedType, type: scalar } of type.fieldsArray) {
+    for (const value of [json[name] ?? json[protoName ?? name] ?? []].flat()) {
+      const isQuotedLong = typeof value === 'string' && scalar.endsWith('64');
+      if (isQuotedLong && /[.eE]/.test(value)) {
+        throw new RangeError(`${protoName ?? name} must be an integer without a fraction or an exponent`);
+      }
+      if (resolvedType instanceof protobuf.Type) {
+        checkQuotedIntegers(resolvedType, Object(value));
+      }
+    }
+  }
 }
 
 /** Converts a message, in the form that `MessageCodec.encode` accepts, to its JSON representation. */
