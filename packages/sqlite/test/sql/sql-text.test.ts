@@ -8,10 +8,9 @@ test('splits at semicolons, except in strings, names, comments and triggers', ()
   assert.deepEqual(splitScript(`;; -- first\n${statements.join(' ')} /* c */ SELECT 'open;`).statements, statements);
   assert.deepEqual(splitScript("SELECT 1; /* c */ SELECT 'a;"), {
     statements: ['SELECT 1;'],
-    end: 9,
     rest: "SELECT 'a;",
   });
-  assert.deepEqual(splitScript('SELECT 1; /* a; '), { statements: ['SELECT 1;'], end: 9, rest: '' });
+  assert.deepEqual(splitScript('SELECT 1; /* a; '), { statements: ['SELECT 1;'], rest: '' });
 });
 
 test('tells reads from writes, and treats what it does not know as a write', () => {
