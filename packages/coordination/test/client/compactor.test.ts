@@ -100,7 +100,7 @@ for (const [name, backend] of Object.entries(backends)) {
       },
     };
     const logger = { warn: () => assert.fail('unexpected warning') };
-    const retention = { retainedRevisions: 10_000, retainedMs: 3000, retainedBytes: () => 35_000 };
+    const retention = { retainedRevisions: 10_000, retainedMs: 3000, retainedBytes: 35_000 };
     startCompactor({ node, state, timers: time, ...retention, logger });
     const revisionsAfter = async (checks: number): Promise<object> => {
       for (let turn = 0; turn < 10 * checks; turn += 1) {
