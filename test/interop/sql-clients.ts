@@ -83,7 +83,7 @@ const FAILING = ['libsql, prepared once', 'typeorm, with its cache', 'libsql-sta
 const SERVERLESS = ['javascript @tursodatabase/serverless', 'python turso-serverless'];
 const ON_LIBSQL = /^(?:javascript (?:libsql(?:,|$)|typeorm|@mikro-orm)|python (?!turso)|rust)/;
 /** These clients begin a transaction before every write. */
-const ALWAYS_BEGINNING = /^python (?!aiolibsql)/;
+const ALWAYS_BEGINNING = /^python /;
 
 interface Route {
   readonly name: string;
@@ -159,15 +159,17 @@ async function testClients(pattern: RegExp, route: Route, database: Database, ur
       const [command, ...args] = language.program;
       const cwd = await install(name, language);
       const { stdout } = await promisify(execFile)(command, [...args, client, url], { cwd }).catch(
-        (error: unknown) => ({ stdout: String(error) }),
+        (error: unknown) => ({ stdout: `${error} (signal: ${Object(error).signal})` }),
       );
       const rows = await database.write(sql`DELETE FROM item RETURNING step`, { timeoutMs: 60_000 });
       const isUnsafe = SERVERLESS.includes(title) || (route.hasProxy && ON_LIBSQL.test(title));
       const isRight = Object.entries(ROWS_IN_FILE).every(([step, count]) => {
         const hasTransaction = step !== 'outside' || ALWAYS_BEGINNING.test(title);
         const isRefused = hasTransaction && isUnsafe && !route.allowUnsafeTransactions;
-        const fails = isRefused || (hasTransaction && FAILING.includes(client));
-        const outcome = fails ? `failed${isRefused ? '.*allowUnsafeTransactions' : ''}` : 'ok';
+        const failsAnyway = hasTransaction && FAILING.includes(client);
+        const fails = isRefused || failsAnyway;
+        const failure = failsAnyway ? 'failed' : 'failed.*allowUnsafeTransactions';
+        const outcome = fails ? failure : 'ok';
         const stored = rows.filter((row) => row['step'] === step).length;
         return new RegExp(`${step} ${outcome}`).test(stdout) && stored === (fails ? 0 : count);
       });

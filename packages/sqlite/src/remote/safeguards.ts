@@ -15,6 +15,11 @@ import type { Step, StreamRequest } from './protocol.ts';
 export interface Safeguard {
   /** A transaction is rolled back if it is still open when its connection closes, or when its request ends. */
   readonly endsWith: 'connection' | 'request';
+  /**
+   * If true, a refused BEGIN that arrives alone succeeds, and the statements after it fail instead. After a failed
+   * BEGIN, TypeORM miscounts its transactions, and later saves without one. This needs a client that keeps its stream.
+   */
+  readonly acceptsLoneBegin?: true;
   /** The cause and the remedies, for the error of such a transaction. */
   readonly reason: string;
 }
@@ -44,6 +49,7 @@ const LIBSQL: Safeguard = {
 };
 const LIBSQL_BEHIND_PROXY: Safeguard = {
   endsWith: 'request',
+  acceptsLoneBegin: true,
   reason:
     'behind an HTTP proxy, the package libsql loses writes after a lost request, so its transactions cannot span ' +
     `requests. Send one script, balance in TCP mode, ${REMEDY}`,

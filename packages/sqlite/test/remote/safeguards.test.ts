@@ -55,7 +55,7 @@ test('behind an HTTP proxy, libsql cannot leave a transaction open, but can writ
   const { url, database } = await serveAlone(t, {}, ACCESS);
   const stream = new LibsqlStream(t, url, PROXY);
   for (const [script, codes] of [
-    [['BEGIN'], 'SQL_REJECTED'],
+    [['BEGIN', 'SELECT 1'], 'SQL_REJECTED OK'],
     [['BEGIN IMMEDIATE', insert('lost'), 'SELECT 1'], 'SQL_REJECTED SQL_REJECTED OK'],
     [['BEGIN', insert('a'), 'COMMIT', 'BEGIN', insert('lost')], 'OK OK OK SQL_REJECTED SQL_REJECTED'],
   ] as const) {
@@ -67,6 +67,19 @@ test('behind an HTTP proxy, libsql cannot leave a transaction open, but can writ
   assert.equal(await stream.run(insert('b')), 'OK');
   assert.equal(await stream.run('BEGIN', insert('c'), 'COMMIT'), 'OK OK OK');
   assert.deepEqual(await textsIn(database), ['a', 'b', 'c']);
+});
+
+test('behind an HTTP proxy, the transaction of a lone BEGIN of libsql fails in every later statement', async (t) => {
+  const { url, database } = await serveAlone(t, {}, ACCESS);
+  const stream = new LibsqlStream(t, url, PROXY);
+  assert.deepEqual([await stream.run('BEGIN IMMEDIATE'), stream.isAutocommit], ['OK', false]);
+  assert.equal(await new LibsqlStream(t, url, PROXY).run(insert('a')), 'OK');
+  for (const statement of [insert('lost'), 'SELECT 1', 'COMMIT']) {
+    assert.equal(await stream.run(statement), 'TRANSACTION_ABORTED');
+    assert.match(stream.message, /behind an HTTP proxy/);
+    assert.match(stream.message, REMEDY);
+  }
+  assert.deepEqual([await stream.run(insert('b')), await textsIn(database)], ['OK', ['a', 'b']]);
 });
 
 test('a proxy is recognized by a header that it adds, or by how it rewrites the request', () => {
