@@ -19,9 +19,19 @@ const PREPARE_OPTIONS: OptionRules<PrepareOptions> = { readBigInts: BOOLEAN };
  */
 export class View {
   readonly #connection: () => Connection;
+  readonly #compiler: () => Connection;
 
-  constructor(connection: () => Connection) {
-    this.#connection = connection;
+  /** `beforeRead` can refuse a statement. It is not called for one that is only compiled. */
+  constructor(connection: () => Connection, beforeRead?: () => void) {
+    this.#compiler = connection;
+    this.#connection =
+      beforeRead === undefined
+        ? connection
+        : () => {
+            const opened = connection();
+            beforeRead();
+            return opened;
+          };
   }
 
   /** The connection on which the view's statements run. @internal */
@@ -78,6 +88,6 @@ export class View {
     run: (query: Sql) => Result,
   ): Prepared<Values, Found, Result> {
     checkOptions('prepare', options, PREPARE_OPTIONS);
-    return new Prepared(text, { connection: this.#connection, run }, options);
+    return new Prepared(text, { compiler: this.#compiler, connection: this.#connection, run }, options);
   }
 }

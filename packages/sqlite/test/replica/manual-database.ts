@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { Entry } from 'zlayer-consensus/ports';
 import { BaseDatabase } from '../../src/database/database.ts';
-import { DatabaseReader } from '../../src/node/thread/database-node.ts';
+import { DatabaseReader, type NodeServices } from '../../src/node/thread/database-node.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import type { Proposer } from '../../src/replica/state-machine/entry-proposer.ts';
 import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
@@ -14,6 +14,14 @@ import { applyEntries } from '../support/steps.ts';
 const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 
 export const TIMEOUT_MS = 600_000;
+
+/** For a database without a consensus thread, whose local reads are never refused. */
+const WITHOUT_NODE: NodeServices = {
+  checkLocalRead: () => undefined,
+  checkWatch: () => undefined,
+  markRunning: async () => () => undefined,
+  isRunning: async () => false,
+};
 
 export class ManualDatabase extends BaseDatabase {
   readonly path: string;
@@ -25,10 +33,15 @@ export class ManualDatabase extends BaseDatabase {
   onRead: () => void = () => undefined;
 
   private constructor(path: string, log: Entry[], machine: SqliteStateMachine) {
-    super(new DatabaseReader(async () => this.onRead(), machine), machine, {
-      timeoutMs: TIMEOUT_MS,
-      maxIdempotencyKeys: 10,
-    });
+    super(
+      new DatabaseReader(async () => this.onRead(), machine),
+      machine,
+      {
+        timeoutMs: TIMEOUT_MS,
+        maxIdempotencyKeys: 10,
+      },
+      WITHOUT_NODE,
+    );
     this.path = path;
     this.machine = machine;
     this.#log = log;
