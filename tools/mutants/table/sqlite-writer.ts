@@ -15,6 +15,32 @@ function simulated(name: string, outcomes: NonNullable<Mutant['outcomes']> = ['s
 
 export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
   {
+    name: 'sqlite-own-clock',
+    bug: "`'now'` in SQL is the time of the node that runs the statement, even if its clock is wrong.",
+    origin: 'release 0.9.0, where one wrong clock gave a lock in a table to two holders',
+    patches: [
+      {
+        file: 'packages/sqlite/src/sql/sql-clock.ts',
+        search: "reading === null || reading === 'none'",
+        replace: 'true',
+      },
+    ],
+    options,
+  },
+  {
+    name: 'sqlite-write-before-time',
+    bug: "A node writes before it has learned the cluster's time.",
+    origin: 'a node that starts with a wrong clock',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'startsTransactions && this.#lacksTime',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/cluster-time.slow.test.ts',
+  },
+  {
     name: 'sqlite-error-from-stale-state',
     bug: 'An error that rolls back the whole SQLite transaction is reported without a log entry.',
     origin: 'release 0.2.0, where valid inserts on followers failed a deferred foreign key',

@@ -27,6 +27,7 @@ export const SQLITE_SITUATIONS = [
   'torn WAL',
   'snapshot installed',
   'graceful restart',
+  'time in SQL on a node with a wrong clock',
 ] as const;
 
 export type SqliteSituation = (typeof SQLITE_SITUATIONS)[number];
