@@ -115,7 +115,7 @@ test('the guide moves a cluster that has grown from one node, and was then resto
     blockWith('> token.key'),
     'start 1; until curl -fs 127.0.0.1:8001/seats; do sleep 0.2; done',
     FIRST_BOOKINGS,
-    STOP,
+    'kill "$(cat node-1.pid)"; wait',
   ]);
   project.write('environment.ts', withToken);
   await run(['start 1; ready 1', addOthers, STOP]);

@@ -47,7 +47,10 @@ async function startNode(context: TestContext, id = 1, hub = new MemHub(), direc
 async function withOutdatedSnapshot(context: TestContext) {
   const running = await startNode(context);
   const { node, disk } = running;
-  await node.bootstrapIfNeeded({ peers: [node.address] });
+  await node.bootstrapIfNeeded({
+    peers: [node.address],
+    clusterState: () => (node.isInitialized() ? 'existing' : 'new'),
+  });
   await node.propose(STATE_BYTES / 4000);
   await node.raft.trigger().snapshot();
   await node.propose(1);
