@@ -24,7 +24,7 @@ export class Upload {
   #pendingWriteCount = 0;
   #lastWriteEndMs = 0;
 
-  constructor(node: NodeHandle, replicas: Replicas, record: GroupRecord, { snapshot }: WritePart) {
+  constructor(node: NodeHandle, replicas: Replicas, record: GroupRecord, { snapshot, bumpIndex }: WritePart) {
     const { id, replicas: assigned } = record;
     const opened = Promise.withResolvers<Writer>();
     const voters = new Map(assigned.map(({ host }) => [host, memberOf(host, id)]));
@@ -35,7 +35,12 @@ export class Upload {
     this.#node = node;
     this.#replicas = replicas;
     this.#written = opened.promise;
-    this.#restored = replicas.restore(replicaIdOf(record, { generation: id }), { ...snapshot, voters, fill });
+    this.#restored = replicas.restore(replicaIdOf(record, { generation: id }), {
+      ...snapshot,
+      voters,
+      fill,
+      bumpIndex,
+    });
     // Passes a failure of the restore on to the callers of `write`. This also prevents an unhandled rejection after
     // `abort`, when no caller is left.
     this.#restored.catch(opened.reject);
