@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { rmSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
+import { restoreSnapshot } from '../src/start/restore-snapshot.ts';
 import { startEtcd } from '../src/start/start-etcd.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
@@ -42,4 +43,38 @@ test('after a restore, revisions continue above all earlier ones, which are comp
   assert.ok(BigInt(header.raft_term) > BigInt(lost.raft_term));
   assert.equal((await post('range', { key, revision: header.revision })).kvs[0].mod_revision, header.revision);
   assert.match((await post('range', { key, revision: lost.revision })).message, /has been compacted/);
+});
+
+test('of the members that were restored from one snapshot, only the first starts', async (t) => {
+  const folder = quickDirectory();
+  const [first = '', second = ''] = await freeAddresses(2);
+  const start = (name: string, address: string) =>
+    startEtcd({
+      name,
+      dataDir: join(folder, name),
+      listenClientUrls: ['http://127.0.0.1:0'],
+      listenPeerUrls: [`http://${address}`],
+      advertisePeerUrl: `http://${address}`,
+      ...(name !== 'original' && { initialCluster: { a: `http://${first}`, b: `http://${second}` } }),
+    });
+  let etcd = await start('original', first);
+  t.after(async () => {
+    await etcd.shutdown();
+    rmSync(folder, { recursive: true });
+  });
+  const response = await fetch(`http://${etcd.clientAddresses[0]}/v3/maintenance/snapshot`, {
+    method: 'POST',
+    body: '{}',
+  });
+  const lines = (await response.text()).trim().split('\n');
+  const file = join(folder, 'snapshot');
+  writeFileSync(file, Buffer.concat(lines.map((line) => Buffer.from(JSON.parse(line).result.blob, 'base64'))));
+  await etcd.shutdown();
+
+  for (const name of ['a', 'b']) {
+    await restoreSnapshot({ file, name, dataDir: join(folder, name) });
+  }
+  etcd = await start('a', first);
+  await assert.rejects(start('b', second), { code: 'IDENTITY', message: /there are two clusters/ });
+  await etcd.keys.put('k', 'v');
 });

@@ -10,6 +10,7 @@ test('maps a write that may have been applied to a code that clients do not retr
     [new TimeoutError('a read', 7000), status.UNAVAILABLE, /^etcdserver: request timed out$/],
     [new StoppedError(1), status.UNAVAILABLE, /^etcdserver: server stopped$/],
     [new PeerRefusedError('node', 'node 4 is not a member'), status.UNAVAILABLE, /^etcdserver: server stopped$/],
+    [new PeerRefusedError('superseded', 'nothing was applied'), status.FAILED_PRECONDITION, /^nothing was applied$/],
     [new BusyError('session', 'retry later'), status.RESOURCE_EXHAUSTED, /^etcdserver: too many requests$/],
     [new CoordinationError('KEY_TOO_LONG', 'a key has 1000 bytes'), status.INVALID_ARGUMENT, /^a key has 1000 bytes$/],
     [new RangeError('unexpected'), status.UNKNOWN, /^unexpected$/],

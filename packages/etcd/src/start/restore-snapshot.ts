@@ -131,7 +131,7 @@ async function importAll(node: ConsensusNode<Request, Response>, bolt: BoltReade
     await propose(part.map(({ ID, TTL }) => ({ type: 'grant', lease: ID, ttlMs: Math.max(1, Number(TTL)) * 1000 })));
   }
   const { positions, lastRevision } = findCurrentVersions(bolt);
-  const revision = recoveryIndex({ lastIndex: lastRevision });
+  const revision = recoveryIndex({ lastIndex: lastRevision, remedy: 'correct the clock' });
   const sizeOf = ({ key, value }: ImportedKey): number => key.byteLength + value.byteLength;
   for (const keys of inEntries(keysAt(bolt, positions, leaseIds), sizeOf)) {
     await propose([{ type: 'import', revision, keys }]);
