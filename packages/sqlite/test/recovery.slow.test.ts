@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { recoverQuorum } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { until } from '../../../test/support/until.ts';
 import { restoreFile } from '../src/cli/offline/backup-restore.ts';
 import type { Database } from '../src/database/database.ts';
 import { sql } from '../src/sql/sql.ts';
@@ -53,6 +54,38 @@ test('positions increase when one backup is restored, and then imported again', 
   const lastPosition = await writeOn(restored);
   await assertContinues(await openAlone(t, { from: backup }), lastPosition);
   await assertContinues(await openAlone(t, { from: await backUp(t, restored) }), lastPosition);
+});
+
+test('a restore and an import refuse a clock that is earlier than the backup, unless the position is given', async (t) => {
+  const original = await openAlone(t);
+  await writeOn(original);
+  const backup = await backUp(t, original);
+  await original.close();
+  const open = await newCluster(t, 1, OPTIONS);
+  const now = Date.now;
+  t.mock.method(Date, 'now', () => now() - 3_600_000);
+  const refusal = { message: /the clock shows .*zlayer-sqlite restore --bump-index/ };
+  await assert.rejects(restoreFile(backup, open.directoryOf(1)), refusal);
+  await assert.rejects(openAlone(t, { from: backup }), refusal);
+  await assert.rejects(restoreFile(backup, open.directoryOf(1), 1), /must be above/);
+  const bumpIndex = now() * 1000;
+  await restoreFile(backup, open.directoryOf(1), bumpIndex);
+  await assertContinues(await open(1), bumpIndex);
+});
+
+test('a database whose cluster was superseded rejects writes and reads on every node', async (t) => {
+  const open = await newCluster(t, 3, OPTIONS);
+  const all = await Promise.all([open(1), open(2), open(3)]);
+  await all[2].run(INSERT);
+  await Promise.all(all.map((database) => database.close()));
+  await recoverQuorum({ directory: open.directoryOf(3), nodeId: 3 });
+  await (await open(3)).run(INSERT);
+  const superseded = { code: 'PEER_REFUSED', reason: 'superseded' };
+  for (const database of await Promise.all([open(1), open(2)])) {
+    await until(() => database.node.health().reasons.some(({ code }) => code === 'SUPERSEDED'));
+    await assert.rejects(database.run(INSERT), superseded);
+    await assert.rejects(database.read(Boolean), superseded);
+  }
 });
 
 test('positions of an imported database are the same on all nodes, and increase across recover-quorum', async (t) => {

@@ -2,7 +2,7 @@
 
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { Command, CommanderError } from 'commander';
+import { Command, CommanderError, InvalidArgumentError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
 import { escapeControls, isError } from 'zlayer-consensus/toolkit';
 import { isCorruption } from '../sql/errors.ts';
@@ -76,8 +76,9 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
     .command('restore <file>')
     .description('initialize a new cluster from any SQLite database; run it on every node before starting the first')
     .requiredOption('--to <directory>', 'the empty data directory of a node')
-    .action(async (path: string, { to }: { to: string }) => {
-      await restoreFile(path, to);
+    .option('--bump-index <n>', 'continue positions after this one (default: the time in microseconds)', parsePosition)
+    .action(async (path: string, { to, bumpIndex }: { to: string; bumpIndex?: number }) => {
+      await restoreFile(path, to, bumpIndex);
       print(`restored ${path} to ${to}`);
     });
   addBackupCommands(program, print);
@@ -91,6 +92,13 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
       setExitCode(hasSucceeded ? EXIT_CODES.ok : EXIT_CODES.failed);
     });
   return program;
+}
+
+function parsePosition(value: string): number {
+  if (!/^[1-9]\d*$/.test(value)) {
+    throw new InvalidArgumentError('It must be a positive integer.');
+  }
+  return Number(value);
 }
 
 function verify(inspections: readonly Inspection[], print: Print): ExitCode {

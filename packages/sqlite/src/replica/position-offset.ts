@@ -28,14 +28,36 @@ export function readOffset(connection: Connection): number {
 }
 
 /**
- * Stores a new offset. Call it on the copy being imported, while the copy still has its position from the old cluster.
- * @throws RangeError if the wall clock is behind that position
+ * Returns the offset for a new cluster that starts from this database.
+ * @throws RangeError if the offset is not above the database's position, or if `bumpIndex` is missing and the wall clock
+ * is over a minute earlier than the database's last transaction
  */
+export function nextOffset(database: DatabaseSync, bumpIndex?: number): number {
+  const connection = Connection.of(database);
+  const { appliedBefore } = readPosition(connection);
+  const applied = appliedBefore === null ? null : decodeAppliedState(appliedBefore);
+  const lastIndex = positionOf(applied?.lastApplied.index ?? 0, readOffset(connection));
+  const remedy =
+    'correct the clock, or use `zlayer-sqlite restore --bump-index` with a number above every earlier position';
+  return recoveryIndex({ lastIndex, lastTimeMs: applied?.lastTimeMs, bumpIndex, remedy });
+}
+
+/** Stores the offset in the copy being imported, while the copy still has its position from the old cluster. */
 export function writeOffset(writer: DatabaseSync): void {
   const connection = Connection.of(writer);
-  const { appliedBefore } = readPosition(connection);
-  const oldIndex = appliedBefore === null ? 0 : decodeAppliedState(appliedBefore).lastApplied.index;
-  const offset = recoveryIndex({ lastIndex: positionOf(oldIndex, readOffset(connection)) });
+  const isChosen = readPosition(connection).appliedBefore === null && readOffset(connection) > 0;
+  if (!isChosen) {
+    storeOffset(writer, nextOffset(writer));
+  }
+}
+
+/** Makes the import of this copy use `offset`. An offset without a position marks that choice. */
+export function chooseOffset(copy: DatabaseSync, offset: number): void {
+  copy.exec('DROP TABLE IF EXISTS zlayer_position');
+  storeOffset(copy, offset);
+}
+
+function storeOffset(writer: DatabaseSync, offset: number): void {
   writer.exec(`DROP TABLE IF EXISTS zlayer_offset; CREATE TABLE zlayer_offset AS SELECT ${offset} AS value`);
 }
 

@@ -4,6 +4,7 @@ import { readJsonFile, writeJsonFile } from '../../adapters/storage/data-directo
 import { makeClusterId, withRestoredIndex } from '../../base/cluster-id.ts';
 import { describeValue } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import { CLOCK_REMEDY, slowClockProblem } from '../../base/slow-clock.ts';
 import { systemClock, systemRandom } from '../../base/system/system-ports.ts';
 import { encodeBatch, NO_TAG } from '../../codec/batch.ts';
 import { encodeRecovery } from '../../codec/session-bytes.ts';
@@ -51,25 +52,12 @@ export interface BumpOptions {
 
 const MICROSECONDS_PER_MS = 1000;
 
-/** How much earlier than the data a clock may be, because the clocks of two machines differ. */
-const CLOCK_BEHIND_MAX_MS = 60_000;
-
-/**
- * Describes a clock that is too early to restore data that was written at `lastTimeMs`, or returns `null`. An index from
- * that clock may be lower than the index of an earlier restore.
- */
-export function slowClockProblem(wallMs: number, lastTimeMs: number): string | null {
-  if (wallMs >= lastTimeMs - CLOCK_BEHIND_MAX_MS) {
-    return null;
-  }
-  const [now, written] = [wallMs, lastTimeMs].map((ms) => new Date(ms).toJSON());
-  return `the clock shows ${now}, but the data was written at ${written}, so positions and fencing tokens could go back`;
-}
-
 interface RecoveredData {
   readonly lastIndex: LogIndex;
   /** The time of the data's last entry, in ms since 1970, if it is known. */
   readonly lastTimeMs?: number | undefined;
+  /** The advice for a wrong clock, if the caller's options differ from those of `restoreBackup`. */
+  readonly remedy?: string;
 }
 
 /**
@@ -77,11 +65,11 @@ interface RecoveredData {
  * does not know how far the cluster got afterwards, nor whether it was restored before.
  * @throws RangeError if it is not above `lastIndex` or is too large, or if it is the default and the clock is too early
  */
-export function recoveryIndex({ lastIndex, lastTimeMs = 0, bumpIndex }: BumpOptions & RecoveredData): LogIndex {
+export function recoveryIndex(data: BumpOptions & RecoveredData): LogIndex {
+  const { lastIndex, lastTimeMs = 0, bumpIndex, remedy = CLOCK_REMEDY } = data;
   const wallMs = systemClock.wallMs();
   const clockProblem = bumpIndex === undefined ? slowClockProblem(wallMs, lastTimeMs) : null;
   if (clockProblem !== null) {
-    const remedy = 'correct the clock, or set bumpIndex (--bump-index) above every index that was ever handed out';
     throw new RangeError(`${clockProblem}: ${remedy}`);
   }
   const index = bumpIndex ?? Math.floor(wallMs) * MICROSECONDS_PER_MS;
@@ -92,7 +80,7 @@ export function recoveryIndex({ lastIndex, lastTimeMs = 0, bumpIndex }: BumpOpti
   const range = `must be above the last log index, ${lastIndex}, and below ${COUNTER_MAX}`;
   throw new RangeError(
     bumpIndex === undefined
-      ? `the wall clock in microseconds, ${index}, ${range}: correct the clock, or set bumpIndex (--bump-index)`
+      ? `the wall clock in microseconds, ${index}, ${range}: ${remedy}`
       : `bumpIndex ${index} ${range}`,
   );
 }

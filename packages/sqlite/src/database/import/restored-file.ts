@@ -4,6 +4,7 @@
  * finding the same digest in the cluster's database.
  */
 import { IdentityError } from 'zlayer-consensus';
+import { chooseOffset, nextOffset } from '../../replica/position-offset.ts';
 import { DatabaseSync } from '../../sql/system/node-sqlite.ts';
 import type { View } from '../../sql/view.ts';
 
@@ -12,9 +13,14 @@ export const RESTORED_NAME = 'db-restored';
 const HAS_TABLE = "SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_restored'";
 const READ = 'SELECT digest FROM zlayer_restored';
 
-export function markRestored(path: string, digest: string): void {
+/** @throws the errors of `nextOffset`, so that the restore fails instead of the first start */
+export function markRestored(path: string, digest: string, bumpIndex: number | undefined): void {
   const database = new DatabaseSync(path);
   try {
+    const offset = nextOffset(database, bumpIndex);
+    if (bumpIndex !== undefined) {
+      chooseOffset(database, offset);
+    }
     database.exec(`DROP TABLE IF EXISTS zlayer_restored; CREATE TABLE zlayer_restored AS SELECT '${digest}' AS digest`);
   } finally {
     database.close();

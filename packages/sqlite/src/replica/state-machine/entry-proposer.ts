@@ -2,7 +2,7 @@
  * Proposes the entries of a `TransactionQueue` to the node, and retries for as long as the queue waits for them. A batch
  * that is too large for one entry is proposed in parts (file/batch/large-batch.ts).
  */
-import { BusyError, type ConsensusError } from 'zlayer-consensus';
+import { BusyError, type ConsensusError, PeerRefusedError } from 'zlayer-consensus';
 import type { Timers } from 'zlayer-consensus/ports';
 import { releaseBuffer, sleep } from 'zlayer-consensus/toolkit';
 import { explainShortage } from '../../sql/descriptor-shortage.ts';
@@ -138,5 +138,6 @@ export class EntryProposer {
 /** True for the errors that are reported to the caller immediately instead of being retried. */
 function isRefusal(error: ConsensusError): boolean {
   const isBeingDeleted = error instanceof BusyError && error.limit === 'deletion';
-  return isBeingDeleted || error.code === 'PAYLOAD_TOO_LARGE' || error.code === 'NO_SPACE';
+  const isSuperseded = error instanceof PeerRefusedError && error.reason === 'superseded';
+  return isBeingDeleted || isSuperseded || error.code === 'PAYLOAD_TOO_LARGE' || error.code === 'NO_SPACE';
 }
