@@ -160,7 +160,9 @@ export class Supersession {
         this.#sightings.delete(id);
       }
     }
-    const replaced = [...members].filter(([id, node]) => isMarked(node) || this.#sightings.get(id)?.isMember === true);
+    const replaced = [...members].filter(
+      ([id, node]) => isMarkedSuperseded(node) || this.#sightings.get(id)?.isMember === true,
+    );
     const replacedIds = replaced.map(([id]) => id);
     const isSuperseded = replaced.length > 0 || this.#sightings.size > 0;
     const message = isSuperseded ? supersededMessage(replacedIds, [...this.#sightings.keys()]) : null;
@@ -170,7 +172,7 @@ export class Supersession {
     } else {
       health.state('SUPERSEDED', message);
     }
-    const unmarked = replaced.filter(([, node]) => !isMarked(node));
+    const unmarked = replaced.filter(([, node]) => !isMarkedSuperseded(node));
     if (unmarked.length > 0 && group.core.isLeader) {
       this.#mark(unmarked);
     }
@@ -218,7 +220,8 @@ export class Supersession {
   }
 }
 
-function isMarked({ metadata }: BasicNode): boolean {
+/** True if a cluster that has superseded this one runs in the place of this member. */
+export function isMarkedSuperseded({ metadata }: Pick<BasicNode, 'metadata'>): boolean {
   return Object(metadata)[MARK] === true;
 }
 

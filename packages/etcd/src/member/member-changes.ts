@@ -82,14 +82,10 @@ export async function updateMember(member: Member, id: bigint, peerUrls: readonl
 export async function removeMember(member: Member, id: bigint): Promise<void> {
   // Delete the record now only if the member has never started. A member that has joined keeps its record, which holds
   // its ID, because Raft may still reject the removal.
-  const withoutUnstarted = (members: readonly ListedMember[]): readonly MemberRecord[] => {
+  const before = await changeRecords(member, (members) => {
     const hasStarted = findMember(members, id).node !== null;
     return recordsOf(hasStarted ? members : members.filter(({ ID }) => ID !== id));
-  };
-  // A superseded cluster rejects writes until the member that has left it is removed.
-  const isSuperseded = member.node.health().reasons.some(({ code }) => code === 'SUPERSEDED');
-  const mustSkipRecords = isSuperseded && findMember(member.members(), id).node !== null;
-  const before = mustSkipRecords ? member.members() : await changeRecords(member, withoutUnstarted);
+  });
   const { node } = findMember(before, id);
   const hasOtherStartedVoter = before.some((other) => other.ID !== id && other.node !== null && !other.isLearner);
   if (!hasOtherStartedVoter) {

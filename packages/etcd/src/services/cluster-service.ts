@@ -10,6 +10,7 @@ import {
   removeMember,
   updateMember,
 } from '../member/member-changes.ts';
+import { supersedingNodeOf } from '../member/superseding-member.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import { unary } from './methods.ts';
 
@@ -27,7 +28,8 @@ export function clusterService(member: Member, isStrict: boolean): Service {
       if (isStrict) {
         await checkRemovable(member, ID);
       }
-      await removeMember(member, ID);
+      const superseding = supersedingNodeOf(member, ID);
+      await (superseding === null ? removeMember(member, ID) : member.node.removeMember(superseding));
       // Filter the list, because a member that has removed itself may never receive the log entry of its removal.
       return { header: member.header(), members: member.members().filter((each) => each.ID !== ID) };
     }),
