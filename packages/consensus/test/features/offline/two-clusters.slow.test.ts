@@ -4,6 +4,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../../test/support/until.ts';
+import { UnauthenticatedError } from '../../../src/base/errors.ts';
 import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
 import type { NodeId } from '../../../src/core/ids.ts';
 import { ConsensusClient } from '../../../src/features/client/index.ts';
@@ -212,6 +213,18 @@ describe('a restore on one member of a healthy cluster', () => {
     const refusal = { code: 'IDENTITY', message: /still runs: a majority of its members responds/ };
     await assert.rejects(site.start(4, [addressOf(2), addressOf(4)]), refusal);
     await site.node(2).propose(PUT);
+  });
+
+  test('stops a node that cannot authenticate most of its peers, as with nodes of release 0.9.0', async (t) => {
+    const site = await Site.prepare(t);
+    await site.restore(4);
+    const node = await site.open(4);
+    t.mock.method(node.raft.runtime.network, 'handshake', async (address: string) => {
+      throw new UnauthenticatedError(`${address} did not prove that it has the token`);
+    });
+    await node.bootstrapIfNeeded({ peers: [1, 4].map(addressOf) });
+    const refusal = { code: 'IDENTITY', message: /not all can be identified \(n1:1 did not prove/ };
+    await assert.rejects(node.bootstrapIfNeeded({ peers: [1, 2, 4].map(addressOf) }), refusal);
   });
 
   test('stops that member when they meet later, even if it knows no address of the others', async (t) => {
