@@ -13,9 +13,12 @@ import type { HardState } from '../../core/hard-state.ts';
 import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../../core/ids.ts';
 import type { BasicNode, Membership } from '../../core/membership/membership.ts';
 
+/** Half of a UUID. With the restored indexes, an ID with all its predecessors must still fit an HTTP header of 512 bytes. */
+const UNIQUE_LENGTH = 18;
+
 /** Creates the ID of a cluster that takes over the data of the cluster `formerId`. */
 export function newClusterId(instanceId: string, formerId: string | null, end: RecoveredEnd): string {
-  const clusterId = makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId(), formerId });
+  const clusterId = makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId().slice(0, UNIQUE_LENGTH), formerId });
   return withRestoredIndex(clusterId, Math.max(end.lastLogId.index, end.bumpIndex));
 }
 
