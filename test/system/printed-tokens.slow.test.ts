@@ -70,7 +70,7 @@ for (const [name, start] of Object.entries(STARTS)) {
 for (const Client of [ConsensusClient, GroupClient, KeysClient]) {
   test(`${Client.name} shows no token in its object or its errors`, async () => {
     const endpoints = await freeAddresses(1);
-    const client = new Client({ endpoints, authToken: TOKEN });
+    const client: { close(): Promise<void> } = Reflect.construct(Client, [{ endpoints, authToken: TOKEN }]);
     await client.close();
     assertNoToken(client);
     const url = `http://user:${TOKEN}@${endpoints[0]}`;
