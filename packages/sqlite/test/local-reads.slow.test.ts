@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../test/support/until.ts';
 import type { BaseDatabase } from '../src/database/database.ts';
+import { SqliteStateMachine } from '../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../src/sql/sql.ts';
 import { newCluster } from './support/databases.ts';
 import { insert, Shops } from './tenant/support.ts';
@@ -93,6 +94,19 @@ for (const thread of ['worker', 'application'] as const) {
     await checkRefusal(database);
   });
 }
+
+test('a tenant serves local reads while its replica stops', async (t) => {
+  const shops = await Shops.start(1, { hibernateAfterMs: 500 });
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'acme');
+  const read = Promise.withResolvers<boolean>();
+  const { close } = SqliteStateMachine.prototype;
+  t.mock.method(SqliteStateMachine.prototype, 'close', function (this: SqliteStateMachine) {
+    read.resolve(isRefused(database));
+    return close.call(this);
+  });
+  assert.equal(await read.promise, false);
+});
 
 test('a hibernating tenant serves local reads on a host without a leader', async (t) => {
   const shops = await Shops.start(3);

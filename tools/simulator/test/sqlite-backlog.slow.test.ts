@@ -111,7 +111,7 @@ test('writes that time out name the split clocks, until those are corrected', as
     time.run(databaseOf(member).run(sql`INSERT INTO item VALUES (1)`, { timeoutMs }));
   const message = new RegExp(`node ${leader.id} is about 10 minutes behind .* correct the wrong clock`);
   for (const member of [leader, follower]) {
-    await assert.rejects(insert(member, 11_000), { code: 'INDETERMINATE', message });
+    await assert.rejects(insert(member, 11_000), { code: 'TIMEOUT', message });
     await assert.rejects(insert(member, 100), { code: 'TIMEOUT', timeoutMs: 100, message });
     await assert.rejects(time.run(databaseOf(member).begin({ timeoutMs: 100 })), { code: 'TIMEOUT', message });
   }

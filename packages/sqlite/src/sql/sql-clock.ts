@@ -92,17 +92,28 @@ export class ClockFollower {
   readonly clock: SqlClock;
   readonly #measure: MeasureClock;
   #comparing: Promise<void> | null = null;
+  /** Why the latest request has failed, for example because the voters' clocks are split. */
+  #failure: string | null = null;
 
   constructor(clock: SqlClock, measure: MeasureClock) {
     this.clock = clock;
-    // The call fails only if the node has stopped. Its transactions then fail too.
-    this.#measure = () => measure().catch(() => null);
+    this.#measure = measure;
+  }
+
+  /** Why the time is unknown, or null if it is known. */
+  get obstacle(): string | null {
+    return this.clock.isKnown ? null : (this.#failure ?? "no leader has told this node the cluster's time");
   }
 
   refresh(): Promise<void> {
-    this.#comparing ??= this.clock.compare(this.#measure).finally(() => {
+    const finish = (failure: string | null): void => {
+      this.#failure = failure;
       this.#comparing = null;
-    });
+    };
+    this.#comparing ??= this.clock.compare(this.#measure).then(
+      () => finish(null),
+      (error: unknown) => finish(String(Object(error).message)),
+    );
     return this.#comparing;
   }
 
