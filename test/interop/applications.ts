@@ -19,6 +19,8 @@ interface Application {
   readonly isEmbedded?: true;
   /** Its driver never recovers from a request that breaks off. */
   readonly staysBroken?: true;
+  /** Its transactions are not relayed, so one fails if its driver opens a connection to another node. */
+  readonly needsOneNode?: true;
   /** It reports success for a COMMIT that has failed. */
   readonly ignoresFailedCommit?: true;
 }
@@ -33,7 +35,7 @@ const APPLICATIONS: Readonly<Record<string, Application>> = {
   payload: PAYLOAD,
   'payload-push': { ...PAYLOAD, env: { PUSH: 'yes' } },
   'payload-transactions': { ...PAYLOAD, env: { TRANSACTIONS: 'yes' }, ignoresFailedCommit: true },
-  typeorm: { fixture: 'typeorm', packages: ['typeorm@1.1.4', 'libsql@0.5.29'], staysBroken: true },
+  typeorm: { fixture: 'typeorm', packages: ['typeorm@1.1.4', 'libsql@0.5.29'], staysBroken: true, needsOneNode: true },
   sequelize: {
     fixture: 'sequelize',
     packages: ['sequelize@6.37.8', '@libsql/sqlite3@0.3.1', 'sqlite3@6.0.1'],
@@ -125,12 +127,14 @@ async function runScenario(deployment: Deployment): Promise<Outcome> {
 }
 
 /** Prints one line for each phase, and returns those that are worse than expected. */
-function report(title: string, { staysBroken, ignoresFailedCommit }: Application, outcome: Outcome): string[] {
+function report(title: string, application: Application, outcome: Outcome): string[] {
+  const { staysBroken, needsOneNode, ignoresFailedCommit } = application;
   return [...outcome.phases].flatMap(([phase, { acknowledged, errors }]) => {
     const lostCount = acknowledged.filter((key) => !outcome.stored.has(key)).length;
     const line = `${title}, ${phase}: ${acknowledged.length} acknowledged, ${errors.length} failed, ${lostCount} lost`;
     console.log([line, ...[...new Set(errors)].slice(0, 4)].join('\n    '));
-    const mayFail = phase === 'kill -9' || (phase === 'afterwards' && staysBroken);
+    const hasMoved = phase === 'rolling restart' && errors.every((error) => error.includes('its connection closed'));
+    const mayFail = phase === 'kill -9' || (hasMoved && needsOneNode) || (phase === 'afterwards' && staysBroken);
     const mayLose = phase === 'kill -9' && ignoresFailedCommit;
     return (errors.length > 0 && !mayFail) || (lostCount > 0 && !mayLose) ? [line] : [];
   });

@@ -44,8 +44,8 @@ const REMEDY =
 const LIBSQL: Safeguard = {
   endsWith: 'connection',
   reason:
-    'its connection closed, it exceeded idleLimitMs, or a request was refused. The package libsql also closes its ' +
-    `connection if a large result is not read to its end. Read all rows, ${REMEDY}`,
+    'its connection closed or moved to another node, it exceeded idleLimitMs, or a request was refused. libsql also ' +
+    `closes its connection if a large result is left unread. Read all rows, ${REMEDY}`,
 };
 const LIBSQL_BEHIND_PROXY: Safeguard = {
   endsWith: 'request',
