@@ -1,20 +1,96 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
-import { sql } from '../src/index.ts';
+import { type Database, type Sql, type SqlValue, sql } from '../src/index.ts';
 import { openAlone } from './support/databases.ts';
 
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
 const ALL = sql`SELECT text FROM item`;
 const REFUSED = { name: 'TypeError', message: /already used for other SQL. That first write was applied/ };
 
+const OTHER_VALUES = { name: 'TypeError', message: /already used with other values. That first write was applied/ };
+
+/** Makes the next key the successor of 100,000 others. */
+async function skipNumbers(database: Database): Promise<void> {
+  await database.run(INSERT, { id: 'latest' });
+  await database.run(sql`UPDATE zlayer_done SET number = number + 100000 WHERE id = 'latest'`);
+}
+
 describe('an id', () => {
-  test('is refused for other SQL, and accepted for the same SQL with other values', async (t) => {
+  test('is refused for other values', async (t) => {
     const database = await openAlone(t);
-    let value = 0;
+    const values = (): SqlValue[][] => [
+      ['ab', 'c'],
+      ['a', 'bc'],
+      ...[1, 1n, '1', Buffer.from('1'), null, 'null', 2n ** 53n, 2n ** 53n + 1n].map((value) => [value, 'c']),
+    ];
+    for (const method of ['run', 'write', 'executeWrite'] as const) {
+      const write = ([first = null, second = null]: SqlValue[], index: number): Promise<unknown> =>
+        database[method](sql`INSERT INTO item (text) VALUES (${first} || ${second})`, { id: `${method} ${index}` });
+      const results = await Promise.all(values().map(write));
+      const reused = results.flatMap((_, index) =>
+        values()
+          .toSpliced(index, 1)
+          .map((other) => write(other, index)),
+      );
+      await Promise.all(reused.map((call) => assert.rejects(call, OTHER_VALUES)));
+      assert.deepEqual(await Promise.all(values().map(write)), results);
+    }
+    assert.equal(database.all(ALL).length, 3 * values().length);
+  });
+
+  test('compares named values in any order, by a hash that never changes', async (t) => {
+    const database = await openAlone(t);
+    const text = 'INSERT INTO item (text) VALUES (? || :a || :b)';
+    const write = (named: Record<string, SqlValue>): Promise<unknown> =>
+      database.run({ text, values: ['é'], named, readsBigInts: false }, { id: 'key' });
+    assert.deepEqual(await write({ a: 1.5, b: Buffer.of(1) }), await write({ b: Uint8Array.of(1), a: 1.5 }));
+    await assert.rejects(write({ a: 1.5, b: Buffer.of(2) }), OTHER_VALUES);
+    assert.deepEqual(database.get(sql`SELECT hex(values_hash) AS hash FROM zlayer_done`), { hash: '23AA4D8FE61ACF99' });
+  });
+
+  test('expires only when it is older than an hour and has 100,000 successors', async (t) => {
+    const database = await openAlone(t);
+    const ids = (): unknown[] => database.prepare('SELECT id FROM zlayer_done ORDER BY number').pluck().all();
+    const future = Array.from({ length: 20 }, (_, index) => [`future ${index}`, -1e8] as const);
+    const ages = new Map<string, number | null>([...future, ['young', 3000], ['old', 3700], ['without a time', null]]);
+    for (const [id, ageS] of ages) {
+      await database.run(INSERT, { id });
+      await database.run(sql`UPDATE zlayer_done SET time_s = time_s - ${ageS} WHERE id = ${id}`);
+    }
+    await skipNumbers(database);
+    assert.deepEqual(ids(), [...ages.keys(), 'latest']);
+    await database.run(sql`UPDATE zlayer_done SET time_s = 1 WHERE id = 'latest'`);
+    await database.run(INSERT, { id: 'next' });
+    assert.deepEqual(ids(), [...future.map(([id]) => id), 'young', 'latest', 'next']);
+  });
+
+  test('and its result have limits, beyond which nothing is applied', async (t) => {
+    const database = await openAlone(t);
+    const id = 'é'.repeat(2048);
+    const longId = { code: 'PAYLOAD_TOO_LARGE', message: /the id has 4097 bytes/, limitBytes: 4096 };
+    const called = (): never => assert.fail('the function was called');
+    await assert.rejects(database.run(INSERT, { id: `${id}x` }), longId);
+    await assert.rejects(database.exec(INSERT.text, { id: `${id}x` }), longId);
+    await assert.rejects(database.transaction(called, { id: `${id}x` }), longId);
+    await assert.rejects(database.transactionAsync(called, { id: `${id}x` }), longId);
+    const insert = (bytes: number): Sql => sql`INSERT INTO item (text) VALUES ('a') RETURNING zeroblob(${bytes})`;
+    const largeResult = { code: 'PAYLOAD_TOO_LARGE', message: /not applied, because the result/, limitBytes: 2 ** 23 };
+    await assert.rejects(database.write(insert(2 ** 23), { id }), largeResult);
+    await assert.rejects(
+      database.transactionAsync(async (tx) => tx.all(insert(2 ** 23)), { id }),
+      largeResult,
+    );
+    assert.deepEqual(database.all(ALL), []);
+    await database.write(insert(2 ** 23 - 100), { id });
+    assert.equal(database.all(ALL).length, 1);
+  });
+
+  test('is refused for other SQL, and accepted for the same SQL', async (t) => {
+    const database = await openAlone(t);
     const writes: readonly ((id: string) => Promise<unknown>)[] = [
-      (id) => database.run(sql`INSERT INTO item (text) VALUES (${value++})`, { id }),
-      (id) => database.write(sql`INSERT INTO item (text) VALUES (${value++}) RETURNING id`, { id }),
+      (id) => database.run(sql`INSERT INTO item (text) VALUES (${'a'})`, { id }),
+      (id) => database.write(sql`INSERT INTO item (text) VALUES (${'a'}) RETURNING id`, { id }),
       (id) => database.executeWrite(sql`INSERT INTO item DEFAULT VALUES`, { id }),
       (id) => database.exec(INSERT.text, { id }),
       (id) => database.exec(`PRAGMA foreign_keys = OFF; ${INSERT.text}`, { id }),

@@ -39,7 +39,12 @@ describe('Kysely learns that its transaction was aborted', () => {
     const trx = await (await open(t, 1)).startTransaction().execute();
     let failure: unknown;
     await until(async () => {
-      failure = await Readable.from(seats(trx).stream()).toArray().then(() => undefined, (error: unknown) => error);
+      failure = await Readable.from(seats(trx).stream())
+        .toArray()
+        .then(
+          () => undefined,
+          (error: unknown) => error,
+        );
       return failure !== undefined;
     });
     assert.ok(abortedBy('TIMEOUT')(failure));

@@ -5,11 +5,11 @@ import { request } from 'node:http';
 import { test } from 'node:test';
 import { connect } from '@tursodatabase/serverless';
 import { sql } from '../../src/index.ts';
-import { MemoryBudget } from '../../src/remote/memory-budget.ts';
 import { resolveRemote } from '../../src/remote/options.ts';
 import { BodyOutline } from '../../src/remote/protocol.ts';
 import { Turns } from '../../src/remote/statement-limits.ts';
 import { RemoteTransaction } from '../../src/remote/transaction.ts';
+import { MemoryBudget } from '../../src/sql/memory-budget.ts';
 import { codesOf, pipeline, serveAlone, textsIn } from './support.ts';
 
 const INSERT = 'INSERT INTO item (text) VALUES (?)';

@@ -1,12 +1,20 @@
-/** Bounds the bytes that the server holds for all its clients together. */
+/** Bounds the bytes that are held for many callers together. */
 import { BusyError } from 'zlayer-consensus';
 
 /** The share of the heap's limit. A request takes several times its size once it is decoded and waits for its turn. */
 const HEAP_SHARE = 1 / 16;
-/** A holder of at most this many bytes is never refused, so that short statements and COMMIT pass under any load. */
-const SMALL_BYTES = 16 * 1024;
 
-/** The bytes of one request or stream. */
+interface BudgetOptions {
+  /** The `limit` of the BusyError. */
+  readonly limit: string;
+  /** A holder of at most this many bytes is never refused. */
+  readonly exemptBytes: number;
+}
+
+/** The options for remote SQL, where short statements and COMMIT must pass under any load. */
+const REQUESTS: BudgetOptions = { limit: 'requests', exemptBytes: 16 * 1024 };
+
+/** The bytes of one request, stream or write. */
 export interface Holding {
   /**
    * Adds bytes, unless the other holders have used up the budget. A single holder is therefore never refused.
@@ -21,26 +29,29 @@ export interface Holding {
 
 export class MemoryBudget {
   readonly #subject: string;
-  readonly #bytesMax: number;
+  readonly #options: BudgetOptions;
+  #bytesMax: number | undefined;
   #bytes = 0;
 
   /** @param subject what is held, for the error message */
-  constructor(subject: string) {
+  constructor(subject: string, options: BudgetOptions = REQUESTS) {
     this.#subject = subject;
-    // Load the module only now, as an import would slow every application's start.
-    const heapBytes = process.getBuiltinModule('node:v8').getHeapStatistics().heap_size_limit;
-    this.#bytesMax = Math.floor(heapBytes * HEAP_SHARE);
+    this.#options = options;
   }
 
   open(): Holding {
+    // Load the module only now, as an import would slow every application's start.
+    this.#bytesMax ??= Math.floor(process.getBuiltinModule('node:v8').getHeapStatistics().heap_size_limit * HEAP_SHARE);
+    const bytesMax = this.#bytesMax;
+    const { limit, exemptBytes } = this.#options;
     let ownBytes = 0;
     return {
       add: (bytes, isUrgent = false) => {
-        const isUsedUp = this.#bytes - ownBytes >= this.#bytesMax * (isUrgent ? 2 : 1);
-        if (isUsedUp && ownBytes + bytes > SMALL_BYTES) {
+        const isUsedUp = this.#bytes - ownBytes >= bytesMax * (isUrgent ? 2 : 1);
+        if (isUsedUp && ownBytes + bytes > exemptBytes) {
           throw new BusyError(
-            'requests',
-            `overloaded: ${this.#subject} hold more than ${this.#bytesMax} bytes, a sixteenth of the heap; retry ` +
+            limit,
+            `overloaded: ${this.#subject} hold more than ${bytesMax} bytes, a sixteenth of the heap; retry ` +
               'later, or raise --max-old-space-size',
           );
         }
