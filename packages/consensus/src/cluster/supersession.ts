@@ -16,16 +16,15 @@ import { FIND_DATA_ADVICE, hasTakenOver } from '../base/cluster-id.ts';
 import type { Environment } from '../base/environment.ts';
 import type { PeerRefusedError } from '../base/errors.ts';
 import type { Envelope, HandshakeResponse, Network } from '../base/ports/network.ts';
+import { isMarkedSuperseded, withMark } from '../base/superseded-mark.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
+import type { BasicNode } from '../core/membership/membership.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
 import type { Identity } from '../engine/identity.ts';
 import type { MemberAddresses } from '../engine/member-addresses.ts';
-import { isNotice, sendNotice } from './cluster-notice.ts';
+import { isNoticeFrom, sendNotice } from './cluster-notice.ts';
 import { probe } from './probe.ts';
-
-const MARK = 'zlayer:superseded';
 
 /** How long a refusal or a notice counts without a mark, in election timeouts. */
 const SIGHTING_TIMEOUTS = 10;
@@ -109,8 +108,8 @@ export class Supersession {
   /** Call for each connection to this node. */
   onConnection(envelope: Envelope): void {
     const { from, fromInstanceId, clusterId } = envelope;
-    const own = this.#deps.identity.local.clusterId;
-    if (isNotice(envelope) && clusterId !== null && own !== null && hasTakenOver(clusterId, own)) {
+    const { clusterId: own, clusterName } = this.#deps.identity.local;
+    if (isNoticeFrom(envelope, clusterName) && clusterId !== null && own !== null && hasTakenOver(clusterId, own)) {
       // A recovered node keeps its store. If this node has that store too, a copy of it was recovered.
       const isMember = this.#members.get(from)?.instanceId === fromInstanceId && from !== this.#env.nodeId;
       this.#sight(from, { isMember });
@@ -218,16 +217,6 @@ export class Supersession {
       this.#predecessors.clear();
     }
   }
-}
-
-/** True if a cluster that has superseded this one runs in the place of this member. */
-export function isMarkedSuperseded({ metadata }: Pick<BasicNode, 'metadata'>): boolean {
-  return Object(metadata)[MARK] === true;
-}
-
-function withMark(metadata: JsonValue | null): JsonValue {
-  const isRecord = typeof metadata === 'object' && !Array.isArray(metadata);
-  return { ...(isRecord && metadata), [MARK]: true };
 }
 
 function supersededMessage(memberIds: readonly NodeId[], sightedIds: readonly NodeId[]): string {

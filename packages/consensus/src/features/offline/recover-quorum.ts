@@ -11,6 +11,7 @@ import { predecessorOf } from '../../base/cluster-id.ts';
 import { CorruptionError, describeValue, IdentityError, MembershipError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import { storeName } from '../../base/storage/store-identity.ts';
+import { withoutMark } from '../../base/superseded-mark.ts';
 import { systemClock } from '../../base/system/system-ports.ts';
 import {
   BOOLEAN,
@@ -438,7 +439,11 @@ function createPlan(
       hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null },
       lastLogId,
       committed: lastLogId,
-      membership: singleVoterMembership(nodeId, { addr: address, instanceId, metadata: member?.metadata ?? null }),
+      membership: singleVoterMembership(nodeId, {
+        addr: address,
+        instanceId,
+        metadata: withoutMark(member?.metadata ?? null),
+      }),
     },
     bumpIndex,
     resurrected: end.index > committed.index ? { fromIndex: committed.index + 1, toIndex: end.index + 1 } : null,

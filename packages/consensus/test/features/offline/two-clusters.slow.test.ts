@@ -210,7 +210,7 @@ describe('a restore on one member of a healthy cluster', () => {
   test('stops a node that the cluster never contacts, and finds the majority through one peer', async (t) => {
     const site = await Site.prepare(t);
     await site.restore(4);
-    const refusal = { code: 'IDENTITY', message: /still runs: a majority of its members responds/ };
+    const refusal = { code: 'IDENTITY', message: /still runs: at least half of its members respond/ };
     await assert.rejects(site.start(4, [addressOf(2), addressOf(4)]), refusal);
     await site.node(2).propose(PUT);
   });
@@ -240,6 +240,38 @@ describe('a restore on one member of a healthy cluster', () => {
       [1, 2].map((id) => isSuperseded(site.node(id))),
       [false, false],
     );
+  });
+
+  test('stops that member although a learner is down', async (t) => {
+    const site = await Site.prepare(t);
+    await site.open(4);
+    await site.node(1).addLearner(4, addressOf(4));
+    await site.workspace.applied(site.node(1).metrics().lastLogIndex);
+    await site.stop(3, 4);
+    await site.restore(3);
+    // The leader's notice must not be needed: a node that starts can write before the leader has reconnected.
+    site.workspace.isolate(3);
+    const node = await site.open(3);
+    t.mock.method(node.raft.runtime.network, 'handshake', async (address: string) =>
+      site.node(PEERS.indexOf(address) + 1).raft.runtime.inbound.handshakeResponse(),
+    );
+    await assert.rejects(node.bootstrapIfNeeded({ peers: PEERS }), { code: 'IDENTITY', message: STILL_RUNS });
+  });
+
+  test('stops that member if it lists only itself, and the backup is from an earlier cluster', async (t) => {
+    const site = await Site.prepare(t);
+    await site.stop(1, 2, 3);
+    await site.restore(1);
+    const leader = await site.start(1);
+    await site.addAsNew(leader, 2);
+    await site.addAsNew(leader, 3);
+    await site.stop(3);
+    await site.restore(3);
+    site.workspace.isolate(3);
+    const node = await site.start(3, [addressOf(3)]);
+    site.workspace.heal();
+    assert.match(await stopOf(node), /two clusters 'test'.*empty the data directory of node 3/);
+    await leader.propose(PUT);
   });
 
   test('keeps the clients of that cluster while the member is probing', async (t) => {
@@ -331,6 +363,24 @@ describe('a superseded cluster', () => {
     await cp(site.workspace.directory(1), directory, { recursive: true });
     await recoverQuorum({ directory, nodeId: 1 });
     await (await site.workspace.start(1, { directory })).node.propose(PUT);
+  });
+
+  test('can be recovered from the marked member, whose old directory was put back', async (t) => {
+    const site = await Site.prepare(t);
+    const [directory, copy] = [site.workspace.directory(3), site.workspace.at('copy')];
+    await site.stop(3);
+    await cp(directory, copy, { recursive: true });
+    await site.start(3);
+    await site.supersede();
+    await site.stop(3);
+    await site.erase(3);
+    await cp(copy, directory, { recursive: true });
+    await site.stop(1, 2);
+    const [, , third] = await Promise.all([site.start(1), site.start(2), site.start(3)]);
+    await until(() => isSuperseded(third));
+    await site.stop(1, 2, 3);
+    await recoverQuorum({ directory, nodeId: 3 });
+    await (await site.start(3)).propose(PUT);
   });
 
   test('learns of a newer cluster at another address, and serves again once that has stopped', async (t) => {

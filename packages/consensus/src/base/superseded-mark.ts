@@ -1,0 +1,24 @@
+/** The mark in the metadata of a member that a newer cluster has replaced. See `cluster/supersession.ts`. */
+
+import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
+
+const MARK = 'zlayer:superseded';
+
+/** True if a cluster that has superseded this one runs in the place of this member. */
+export function isMarkedSuperseded({ metadata }: Pick<BasicNode, 'metadata'>): boolean {
+  return Object(metadata)[MARK] === true;
+}
+
+/** Returns a member's metadata for a cluster that takes over its data, and has not been superseded. */
+export function withoutMark(metadata: JsonValue | null): JsonValue | null {
+  if (!isMarkedSuperseded({ metadata })) {
+    return metadata;
+  }
+  const { [MARK]: _mark, ...rest } = Object(metadata);
+  return Object.keys(rest).length > 0 ? rest : null;
+}
+
+export function withMark(metadata: JsonValue | null): JsonValue {
+  const isRecord = typeof metadata === 'object' && !Array.isArray(metadata);
+  return { ...(isRecord && metadata), [MARK]: true };
+}
