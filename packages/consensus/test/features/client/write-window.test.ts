@@ -183,6 +183,15 @@ test('a burst of 4,000 writes succeeds on a healthy cluster, in call order', asy
   assert.equal(cluster.value(1, 'a'), 3999);
 });
 
+test('3,500 callers get no BUSY from their session after a pause that is shorter than their timeout', async (t) => {
+  const { client, time, run } = await startVirtualCluster(t);
+  const write = () => client.propose({ key: 'a', value: 1 }, { timeoutMs: 1000 });
+  await run(write());
+  const callers = Array.from({ length: 3500 }, () => write().then(write));
+  time.spend(300);
+  await run(Promise.all(callers));
+});
+
 test('an unreachable cluster does not narrow the window, and a refusal names the cause', async (t) => {
   const { cluster, client, run } = await startVirtualCluster(t);
   await run(client.propose({ key: 'a', value: 0 }));
