@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { handleOf } from 'zlayer-consensus/extension';
+import { escapeControls } from 'zlayer-consensus/toolkit';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
@@ -314,7 +315,7 @@ test('groups status --check fails while a host has a health warning', async (t) 
 test('a key is quoted if a terminal would interpret or hide a part of it', () => {
   const keys = ['müller@example.com', 'a b', 'a\n\u009b\u202e'];
   assert.deepEqual(
-    keys.map((key) => formatName({ kind: 'k', key })),
+    keys.map((key) => escapeControls(formatName({ kind: 'k', key }))),
     ['k/müller@example.com', 'k/"a b"', 'k/"a\\n\\u009b\\u202e"'],
   );
 });

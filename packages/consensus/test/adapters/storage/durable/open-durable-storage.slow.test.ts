@@ -150,6 +150,7 @@ describe('acknowledged data is recovered byte for byte', () => {
     assert.equal(sizes?.at(-1)?.lastIndex, 179);
     assert.deepEqual(structuredClone(state), {
       identity: IDENTITY,
+      formatVersion: 1,
       hardState: { term: 7, votedFor: 3, promiseMs: 0, lostUpTo: null },
       committed: logId(7, 150),
       lastPurged: logId(1, 40),
