@@ -1,4 +1,5 @@
 /** The commands that read a continuous backup. */
+import type { S3Client } from '@aws-sdk/client-s3';
 import { type Command, InvalidArgumentError } from 'commander';
 import { type BackupPoint, listBackups, type RecoveryProgress, recoverDatabase } from '../backup/recover.ts';
 import type { BackupStore } from '../backup/store.ts';
@@ -17,6 +18,7 @@ interface RecoverFlags extends StoreOptions {
 
 const STORE_HELP = 'a directory, or s3://BUCKET/PREFIX';
 const ENDPOINT_HELP = "the URL of an S3-compatible store other than Amazon's";
+const METADATA_DISABLED = 'AWS_EC2_METADATA_DISABLED';
 const PROGRESS_INTERVAL_MS = 1000;
 /** Matches an ISO 8601 time. The time zone is required, because an operator can easily assume the wrong local zone. */
 const TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:\d\d)$/;
@@ -75,14 +77,40 @@ export async function openStore(
     }
     return { store: location };
   }
-  const { S3Client } = await import('@aws-sdk/client-s3').catch((cause: unknown) => {
+  const { S3Client: Client } = await import('@aws-sdk/client-s3').catch((cause: unknown) => {
     throw new TypeError('an S3 store needs its client: npm install @aws-sdk/client-s3', { cause });
   });
   const { s3Store } = await import('../backup/s3.ts');
-  // Most stores other than Amazon's ignore the region, but the client requires one.
-  const region = process.env['AWS_REGION'] ?? 'us-east-1';
-  const client = new S3Client(endpoint === undefined ? {} : { endpoint, region, forcePathStyle: true });
+  const options = endpoint === undefined ? {} : { endpoint, forcePathStyle: true };
+  const region = endpoint === undefined ? {} : { region: await configuredRegion(new Client(options)) };
+  const client = new Client({ ...options, ...region });
   return { store: s3Store(client, { bucket, prefix }), close: () => client.destroy() };
+}
+
+/**
+ * Returns the region in the AWS variables and files, as `client` resolves it, and destroys the client. If there is none,
+ * it returns a default: most stores other than Amazon's ignore the region, but the client requires one.
+ */
+async function configuredRegion(client: S3Client): Promise<string> {
+  // The client would otherwise ask EC2's metadata service, and has no option against that. The variable is restored,
+  // because the credentials may come from that service.
+  const before = process.env[METADATA_DISABLED];
+  process.env[METADATA_DISABLED] = 'true';
+  try {
+    return await client.config.region();
+  } catch (error) {
+    if (Object(error).message !== 'Region is missing') {
+      throw error;
+    }
+    return 'us-east-1';
+  } finally {
+    if (before === undefined) {
+      delete process.env[METADATA_DISABLED];
+    } else {
+      process.env[METADATA_DISABLED] = before;
+    }
+    client.destroy();
+  }
 }
 
 function progressPrinter(print: (line: string) => void): (progress: RecoveryProgress) => void {

@@ -14,6 +14,7 @@ const START_TIMEOUT_MS = 120_000;
 export const S3_ENVIRONMENT: Readonly<Record<string, string>> = Object.fromEntries([
   ['AWS_ACCESS_KEY_ID', CREDENTIALS.accessKeyId],
   ['AWS_SECRET_ACCESS_KEY', CREDENTIALS.secretAccessKey],
+  ['AWS_EC2_METADATA_DISABLED', 'true'],
 ]);
 
 export function hasSeaweedFs(): boolean {

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
-import { type BackupStore, CALL_LIMIT_MS, resolveStore, withRetries } from '../../src/backup/store.ts';
+import { STALL_LIMIT_MS, withRetries } from '../../src/backup/retries.ts';
+import { type BackupStore, resolveStore } from '../../src/backup/store.ts';
 import { MemoryStore } from './support.ts';
 
 function retrying(store: BackupStore): { readonly store: BackupStore; readonly pausesMs: readonly number[] } {
@@ -36,6 +37,7 @@ test('a call fails after 26 seconds, or at once if the store refuses it', async 
     [{ code: 'ECONNRESET' }, 25_750],
     [{ $metadata: { httpStatusCode: 503 } }, 25_750],
     [{ $metadata: { httpStatusCode: 403 } }, 0],
+    [{ name: 'AuthorizationHeaderMalformed', $metadata: { httpStatusCode: 400 } }, 0],
     [{ code: 'EACCES' }, 0],
   ] as const) {
     const { store, pausesMs } = retrying(Object.assign(new MemoryStore(), { get: () => Promise.reject(error) }));
@@ -55,8 +57,37 @@ test('a call to a directory that hangs is reported, but is not repeated', async 
   const reading = withRetries(directory, { firstPauseMs: 1, pause: async () => undefined, failures, timers: time }).get(
     'a',
   );
-  time.tick(2 * CALL_LIMIT_MS);
+  time.tick(2 * STALL_LIMIT_MS);
   assert.match(String([...failures][0]?.error), /store's get did not finish/);
   read.resolve(null);
   assert.deepEqual([await reading, mock.callCount(), failures.size], [null, 1, 0]);
+});
+
+test('a call that makes progress has no time limit, until it stalls', async () => {
+  const time = new FakeTime();
+  const inner: BackupStore = new MemoryStore();
+  const store = withRetries(inner, { firstPauseMs: 1, pause: () => assert.fail('stalled'), timers: time });
+  let stalls = false;
+  const transfer = async (onProgress?: () => void): Promise<null> => {
+    for (let count = 0; count < 3; count += 1) {
+      time.tick(STALL_LIMIT_MS - 1);
+      onProgress?.();
+    }
+    time.tick(stalls ? STALL_LIMIT_MS : 0);
+    return null;
+  };
+  inner.get = (_key, _signal, onProgress) => transfer(onProgress);
+  inner.put = async (_key, _bytes, _signal, onProgress) => void (await transfer(onProgress));
+  inner.list = async function* () {
+    for (const key of ['a/1', 'a/2', 'a/3']) {
+      time.tick(STALL_LIMIT_MS - 1);
+      yield key;
+    }
+  };
+  await store.get('a');
+  await store.put('a', Uint8Array.of(1));
+  assert.equal((await Readable.from(store.list('a/')).toArray()).length, 3);
+  stalls = true;
+  await assert.rejects(store.get('a'), /stalled/);
+  await assert.rejects(store.put('a', Uint8Array.of(1)), /stalled/);
 });

@@ -2,18 +2,22 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { skipUnless } from '../../../../test/support/programs.ts';
+import { until } from '../../../../test/support/until.ts';
 import { s3Store } from '../../src/backup/s3.ts';
 import { type BackupStore, resolveStore } from '../../src/backup/store.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
+import { listBackups } from '../../src/index.ts';
 import { newCluster } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
-import { hasSeaweedFs, S3_ENVIRONMENT, withLocation } from './seaweedfs.ts';
+import { hasSeaweedFs, S3_ENVIRONMENT, withLocation, withServer } from './seaweedfs.ts';
 import { BUCKET, clientFor } from './store-option.ts';
-import { backingUpTo, idsIn, insert, untilStored } from './support.ts';
+import { backingUpTo, idsIn, insert, recoverIds, untilStored } from './support.ts';
 
 async function checkContract(store: BackupStore): Promise<void> {
   const keys = ['a/1/x', 'a/1/y', 'a/2/x', 'a/3/x', 'a/3/y'];
@@ -71,6 +75,54 @@ test('backs up to S3', { skip: skipUnless(hasSeaweedFs(), 'the conda-forge packa
     await checkCommands(t, store, [`s3://${BUCKET}/one/two`, '--endpoint', endpoint]);
   }),
 );
+
+/** Flips one bit of an object in the volume file of SeaweedFS that holds it. */
+function flipBit(directory: string, object: Uint8Array): void {
+  const paths = readdirSync(directory).flatMap((name) => (name.endsWith('.dat') ? join(directory, name) : []));
+  const path =
+    paths.find((each) => readFileSync(each).includes(Buffer.from(object))) ?? assert.fail('no volume has it');
+  const file = openSync(path, 'r+');
+  writeSync(file, Uint8Array.of((object[20] ?? 0) ^ 1), 0, 1, readFileSync(path).indexOf(object) + 20);
+  closeSync(file);
+}
+
+test('after a bit flips on the disk of an S3 server, a restore uses an older snapshot, and the leader marks the damage', {
+  skip: skipUnless(hasSeaweedFs(), 'the conda-forge package seaweedfs'),
+  timeout: 600_000,
+}, async (t) => {
+  const directory = `${newPath(t)}-volumes`;
+  mkdirSync(directory);
+  await withServer(directory, async (endpoint) => {
+    const client = await clientFor(endpoint);
+    t.after(() => client.destroy());
+    const store = s3Store(client, { bucket: BUCKET });
+    const keysIn = (prefix: string): Promise<string[]> => Readable.from(store.list(prefix)).toArray();
+    const stored: [string, Uint8Array][] = [];
+    const put = store.put.bind(store);
+    store.put = (key, bytes, ...rest) => put(key, bytes, ...rest).then(() => void stored.push([key, bytes]));
+    const open = await newCluster(t, 1, backingUpTo(store, { snapshotIntervalMs: 20 }));
+    const database = await open(1);
+    await untilStored(store, database.position);
+    const ids: number[] = [];
+    await until(async () => {
+      await untilStored(store, await insert(database, ids.push(ids.length + 1), 200_000));
+      return (await keysIn('snapshots/')).length >= 3;
+    });
+    await database.close();
+    const newest = stored.findLast(([key]) => key.startsWith('snapshots/'))?.[0] ?? '';
+    const folder = newest.replace('snapshots', 'pages').split('_').slice(0, 2).join('_');
+    const [key, bytes] = stored.find(([each]) => each.startsWith(folder)) ?? assert.fail();
+    flipBit(directory, bytes);
+    await assert.rejects(store.get(key));
+    assert.deepEqual(await recoverIds(t, { store }), ids);
+
+    const restarted = await open(1);
+    await until(async () => (await keysIn('damaged/')).includes(`damaged/${newest}`));
+    await until(() => !restarted.node.health().reasons.some(({ code }) => code === 'BACKUP_FAILS'));
+    await restarted.close();
+    assert.equal((await listBackups(store)).length, 1);
+  });
+});
 
 test('a call to an S3 server that does not respond times out', async (t) => {
   const server = createServer().listen(0, '127.0.0.1');

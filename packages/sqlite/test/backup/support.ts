@@ -17,6 +17,9 @@ export class MemoryStore implements BackupStore {
   /** Awaited before each `put`, `list` and `delete`, to make it fail or wait. */
   before: (method: string, key: string) => unknown = () => undefined;
 
+  /** The keys whose download always breaks off. */
+  readonly unreadable: Set<string> = new Set();
+
   keysIn(prefix: string): string[] {
     return [...this.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
   }
@@ -27,6 +30,9 @@ export class MemoryStore implements BackupStore {
   }
 
   async get(key: string): Promise<Uint8Array | null> {
+    if (this.unreadable.has(key)) {
+      throw new Error('the body broke off');
+    }
     return this.objects.get(key) ?? null;
   }
 
