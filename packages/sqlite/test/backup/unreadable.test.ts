@@ -73,6 +73,19 @@ for (const folder of ['snapshots/', 'pages/', 'log/']) {
   });
 }
 
+test('the leader does not wait for the retries of every object on a lost disk', async (t) => {
+  const { store, node, uploader, run } = await startLeader(t, 3);
+  await run(40);
+  for (const key of store.keysIn('log/')) {
+    store.unreadable.add(key);
+  }
+  node.nowMs += CHECK_INTERVAL_MS;
+  await run(2, 0);
+  assert.ok(store.keysIn('damaged/').length <= 16, 'at most two groups of the 40 segments are read');
+  assert.equal(uploader.status.problem, null);
+  assert.deepEqual(await recoverWithoutUnreadable(t, store), upTo(3));
+});
+
 test('the leader marks nothing while no object can be read', async (t) => {
   const { store, node, uploader, run } = await startLeader(t, 3);
   await run(2);
