@@ -12,8 +12,7 @@ const SMALL_WRITE_BYTES = 64 * 1024;
 const VALUE_BYTES = 16;
 
 const OPTIONS = { limit: 'transactions', exemptBytes: 0 };
-const smallWrites = new MemoryBudget('the small writes that are waiting', OPTIONS);
-const largeWrites = new MemoryBudget('the large writes that are waiting', OPTIONS);
+const budgets: { small?: MemoryBudget; large?: MemoryBudget } = {};
 
 /**
  * Calls `write` at once, and counts the statements until its promise settles.
@@ -21,7 +20,9 @@ const largeWrites = new MemoryBudget('the large writes that are waiting', OPTION
  */
 export async function admitWrite<T>(statements: readonly (Sql | string)[], write: () => Promise<T>): Promise<T> {
   const bytes = statements.reduce((sum, statement) => sum + sizeOf(statement), 0);
-  const holding = (bytes <= SMALL_WRITE_BYTES ? smallWrites : largeWrites).open();
+  const size = bytes <= SMALL_WRITE_BYTES ? 'small' : 'large';
+  budgets[size] ??= new MemoryBudget(`the ${size} writes that are waiting`, OPTIONS);
+  const holding = budgets[size].open();
   holding.add(bytes);
   try {
     return await write();

@@ -30,28 +30,28 @@ export interface Holding {
 export class MemoryBudget {
   readonly #subject: string;
   readonly #options: BudgetOptions;
-  #bytesMax: number | undefined;
+  readonly #bytesMax: number;
   #bytes = 0;
 
   /** @param subject what is held, for the error message */
   constructor(subject: string, options: BudgetOptions = REQUESTS) {
     this.#subject = subject;
     this.#options = options;
+    // Load the module only now, as an import would slow every application's start.
+    const heapBytes = process.getBuiltinModule('node:v8').getHeapStatistics().heap_size_limit;
+    this.#bytesMax = Math.floor(heapBytes * HEAP_SHARE);
   }
 
   open(): Holding {
-    // Load the module only now, as an import would slow every application's start.
-    this.#bytesMax ??= Math.floor(process.getBuiltinModule('node:v8').getHeapStatistics().heap_size_limit * HEAP_SHARE);
-    const bytesMax = this.#bytesMax;
     const { limit, exemptBytes } = this.#options;
     let ownBytes = 0;
     return {
       add: (bytes, isUrgent = false) => {
-        const isUsedUp = this.#bytes - ownBytes >= bytesMax * (isUrgent ? 2 : 1);
+        const isUsedUp = this.#bytes - ownBytes >= this.#bytesMax * (isUrgent ? 2 : 1);
         if (isUsedUp && ownBytes + bytes > exemptBytes) {
           throw new BusyError(
             limit,
-            `overloaded: ${this.#subject} hold more than ${bytesMax} bytes, a sixteenth of the heap; retry ` +
+            `overloaded: ${this.#subject} hold more than ${this.#bytesMax} bytes, a sixteenth of the heap; retry ` +
               'later, or raise --max-old-space-size',
           );
         }
