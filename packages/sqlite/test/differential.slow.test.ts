@@ -82,10 +82,10 @@ function statements(): readonly Statement[] {
   return [...BY_HAND, ...Array.from({ length: 40 }, () => random.pick<() => Statement>(kinds)())];
 }
 
-/** Statements that the plain API handles differently. */
+/** Statements for the ORMs only. Integers beyond 2^53, which better-sqlite3 rounds, are in orm/large-integers. */
 const ORM_ONLY: readonly Statement[] = [
-  ['SELECT 1234567890123456789 AS large'],
-  ['INSERT INTO item (count, data) VALUES (1 << 60, ?) RETURNING *', Buffer.of(1)],
+  ['SELECT 9007199254740991 AS large'],
+  ['INSERT INTO item (count, data) VALUES (1 << 52, ?) RETURNING *', Buffer.of(1)],
 ];
 
 async function outcomeOf(call: () => unknown): Promise<unknown> {
