@@ -1,8 +1,10 @@
 /** What a store must not accumulate, and what stays possible when its disks are full. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { handleOf } from 'zlayer-consensus/extension';
 import { sleep } from 'zlayer-consensus/toolkit';
 import type { Transaction } from '../../src/client/items.ts';
+import { checkClientRequest } from '../../src/core/check-request.ts';
 import { Cluster } from '../support/cluster.ts';
 
 const MONTH_MS = 30 * 24 * 3_600_000;
@@ -42,6 +44,38 @@ test('a lease stays if someone holds it, if it still has a key, or if its key ma
   await keys.delete('k');
   await sleep(cluster.ports.timers, 5000);
   assert.equal(state.leases().length, 4);
+});
+
+test('a key stays if it joins a hidden lease while the leader revokes that lease', async (t) => {
+  const cluster = await Cluster.start(t);
+  const { keys, node, state, time } = await cluster.leader();
+  await keys.put('old', '', { ttlMs: MONTH_MS });
+  const { lease } = (await keys.get('old')) ?? assert.fail();
+  await keys.delete('old');
+  // The leader checks the lease after this put was proposed, and before it is applied.
+  const put = node.propose({ type: 'put', key: Buffer.from('new'), value: Buffer.alloc(0), lease });
+  await time.advance(500);
+  assert.equal((await put).type, 'put');
+  await sleep(cluster.ports.timers, 1000);
+  assert.equal((await keys.get('new'))?.lease, lease);
+  await keys.delete('new');
+  await time.advance(500);
+  await sleep(cluster.ports.timers, 1000);
+  assert.deepEqual(state.leases(), []);
+});
+
+test('a hidden lease is revoked early only once every node obeys ifUnused', async (t) => {
+  const cluster = await Cluster.start(t, { hasOneClock: true });
+  const { keys, node, state } = await cluster.leader();
+  const { mock } = t.mock.getter(handleOf(node).clusterVersion, 'active', () => 6);
+  await keys.put('a', '', { ttlMs: MONTH_MS });
+  await keys.delete('a');
+  await sleep(cluster.ports.timers, 2000);
+  assert.equal(state.leases().length, 1);
+  mock.restore();
+  await sleep(cluster.ports.timers, 2000);
+  assert.deepEqual(state.leases(), []);
+  assert.throws(() => checkClientRequest({ type: 'revoke', lease: 1n, ifUnused: true }), { code: 'MALFORMED' });
 });
 
 test('deletions, revocations and compactions continue on full disks, and the history is dropped', async (t) => {
