@@ -79,6 +79,18 @@ test('a removed node refuses local reads and watches', async (t) => {
   assert.throws(() => third.watch(['item']), { code: 'NOT_LEADER' });
 });
 
+test('a node can watch as soon as it has become a member', async (t) => {
+  const slowTicks = { heartbeatIntervalMs: 1000, electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 4000 };
+  const open = await newCluster(t, 2, { migrations, config: slowTicks });
+  const [first, second] = await Promise.all([open(1), open(2)]);
+  const failed = assert.rejects(second.watch(['item']).next(), { code: 'NOT_LEADER' });
+  await first.node.removeMember(2);
+  await failed;
+  await first.node.addLearner(2, second.node.address);
+  await second.read(() => undefined);
+  await second.watch(['item']).return();
+});
+
 for (const thread of ['worker', 'application'] as const) {
   test(`an awake tenant without a leader refuses local reads (${thread})`, async (t) => {
     const shops = await Shops.start(3, { thread, hibernateAfterMs: 3_600_000 });
