@@ -49,6 +49,15 @@ describe('an id', () => {
     assert.deepEqual(database.get(sql`SELECT hex(values_hash) AS hash FROM zlayer_done`), { hash: '23AA4D8FE61ACF99' });
   });
 
+  test('compares only the named values that the statement uses, with or without their prefix', async (t) => {
+    const database = await openAlone(t);
+    const text = 'INSERT INTO item (text) VALUES (:a)';
+    const write = (named: Record<string, SqlValue>): Promise<unknown> =>
+      database.run({ text, values: [], named, readsBigInts: false }, { id: 'key' });
+    assert.deepEqual(await write({ a: 'x', attempt: 1 }), await write({ ':a': 'x', attempt: 2 }));
+    await assert.rejects(write({ a: 'x', ':a': 'y' }), OTHER_VALUES);
+  });
+
   test('expires only when it is older than an hour and has 100,000 successors', async (t) => {
     const database = await openAlone(t);
     const ids = (): unknown[] => database.prepare('SELECT id FROM zlayer_done ORDER BY number').pluck().all();

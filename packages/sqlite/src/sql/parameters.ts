@@ -58,6 +58,11 @@ export function isNamed(placeholder: string | null): placeholder is string {
   return placeholder !== null && !placeholder.startsWith('?');
 }
 
+/** Returns the key of `named` from which the parameter `name` takes its value. */
+export function keyOf(name: string, named: NonNullable<Sql['named']>): string {
+  return Object.hasOwn(named, name) ? name : name.slice(1);
+}
+
 /**
  * Returns the arguments for a method of `StatementSync`. Named values that the statement does not use are ignored.
  * @throws RangeError if a value is missing, or there are too many positional values
@@ -73,7 +78,7 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
     throw new RangeError(`Too ${values.length < unnamed.length ? 'few' : 'many'} parameter values were provided`);
   }
   const entries = placeholders.filter(isNamed).map((name) => {
-    const key = Object.hasOwn(named, name) ? name : name.slice(1);
+    const key = keyOf(name, named);
     if (!Object.hasOwn(named, key)) {
       throw new RangeError(`Missing named parameter "${key}"`);
     }
