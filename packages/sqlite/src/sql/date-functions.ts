@@ -135,7 +135,8 @@ export class DateFunctions {
     const values = given.length === timesAt[0] && builtIn !== 'timediff' ? [...given, 'now'] : [...given];
     const nowAt = timesAt.filter((at) => NOW.test(textOf(values[at])));
     const usesTimeZone = values.slice(Math.max(...timesAt) + 1).some((value) => TIME_ZONE.test(textOf(value)));
-    if (nowAt.length > 0 || usesTimeZone) {
+    // SQLite itself keeps the three keywords out of indexes and generated columns, and permits them in a CHECK.
+    if (name === builtIn && (nowAt.length > 0 || usesTimeZone)) {
       this.#countImpureCall(name);
     }
     for (const at of nowAt) {

@@ -47,6 +47,12 @@ export class SqlClock {
   }
 
   time(): SqlTime {
+    const time = this.#readTime();
+    // A pause of the thread between reading the two clocks looks like a jump, but only once.
+    return time === 'unknown' ? this.#readTime() : time;
+  }
+
+  #readTime(): SqlTime {
     const reading = this.#reading;
     if (reading === null || reading === 'none') {
       return this.#ownTime();

@@ -88,6 +88,26 @@ test('a reading during which the clock has jumped is discarded', async (t) => {
   assert.equal(clock.time(), 'unknown');
 });
 
+test('a pause between reading the two clocks is no jump', async () => {
+  const time = { nowMs: 0, pauseMs: 0 };
+  const wallMs = (): number => {
+    time.nowMs += time.pauseMs;
+    time.pauseMs = 0;
+    return NOW_MS + time.nowMs;
+  };
+  const clock = new SqlClock({ nowMs: () => time.nowMs, wallMs });
+  await clock.compare(async () => 0);
+  time.pauseMs = 5000;
+  assert.equal(clock.time(), NOW_MS + 5000);
+});
+
+test('a new column can have a CHECK with CURRENT_TIMESTAMP', async (t) => {
+  const { connection } = await openWrong(t);
+  connection.exec(`CREATE TABLE event (at); INSERT INTO event VALUES ('2000');
+    ALTER TABLE event ADD COLUMN note CHECK (at <= CURRENT_TIMESTAMP)`);
+  assert.throws(() => connection.exec("INSERT INTO event (at) VALUES ('2002')"), /CHECK constraint failed/);
+});
+
 test('an iterator keeps its time while other statements run', async (t) => {
   const { connection, time, value } = await openWrong(t);
   const query = toSql("SELECT time(column1) FROM (VALUES ('now'), ('now'), ('now'))", [], false);
