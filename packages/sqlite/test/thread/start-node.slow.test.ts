@@ -89,7 +89,9 @@ describe('the node of a database', () => {
 
   test("reports health, and rejects membership changes with the library's errors", async (t) => {
     const open = await newCluster(t, 1);
-    const { node } = await open(1);
+    await (await open(1)).close();
+    // A node that may create a cluster of itself alone would add no member.
+    const { node } = await open(1, { clusterState: 'existing' });
     assert.deepEqual(node.health(), { ready: true, reasons: [] });
     await assert.rejects(node.removeMember(1), { code: 'MEMBERSHIP' });
     await assert.rejects(node.addVoter(2, '127.0.0.1:1', { timeoutMs: 100 }), { name: 'UnreachableError' });

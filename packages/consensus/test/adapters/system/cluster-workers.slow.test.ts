@@ -26,8 +26,8 @@ test('cluster workers share neither the directory nor the ports, and a waiting w
 
   const waiting = startWorker(t, { ...options, lockTimeoutMs: 60_000 });
   assert.match(await startWorker(t, { address: other, directory: options.directory }).result, /is in use/);
-  assert.match(await startWorker(t, { address }).result, /EADDRINUSE/);
-  assert.match(await startWorker(t, { address: other, operationsAddress }).result, /EADDRINUSE/);
+  assert.match(await startWorker(t, { address, directory: null }).result, /EADDRINUSE/);
+  assert.match(await startWorker(t, { address: other, operationsAddress, directory: null }).result, /EADDRINUSE/);
 
   first.process.kill('SIGINT');
   assert.equal(await waiting.result, '2');
