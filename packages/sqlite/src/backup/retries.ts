@@ -143,7 +143,7 @@ async function getBetweenOthers(
 ): Promise<Uint8Array | null> {
   let lastError = firstError;
   for (let failedCount = 0; ; failedCount += 1) {
-    const isWorking = await canReadAnother(store, key, signal);
+    const isWorking = !isThrottling(lastError) && (await canReadAnother(store, key, signal));
     if (!isWorking) {
       throw lastError;
     }
@@ -201,6 +201,12 @@ function throwIfFinal(error: unknown, signal: AbortSignal | undefined): void {
   if (signal?.aborted || isRefusal(error)) {
     throw error;
   }
+}
+
+/** True if the store asks for fewer requests. Amazon S3 does so per prefix, while it serves the others as usual. */
+export function isThrottling(error: unknown): boolean {
+  const { name, $metadata: metadata } = Object(error);
+  return name === 'SlowDown' || metadata?.httpStatusCode === 429;
 }
 
 /** True for wrong credentials, or a wrong region or location, which the user should learn at once. */

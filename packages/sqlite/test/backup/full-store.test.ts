@@ -125,3 +125,46 @@ test('a time in which only uploads fail causes no gap, whenever it ends', async 
     assert.deepEqual([await periodsIn(store), uploader.status.problem], ['1-12', null]);
   }
 });
+
+test('a store that throttles segments gets no snapshot, and has no gap afterwards', async (t) => {
+  const { store, run } = await startLeader(t, 9);
+  store.before = (method, key) => method === 'put' && key.startsWith('log/') && Promise.reject({ name: 'SlowDown' });
+  await run(10);
+  store.before = () => undefined;
+  await run(1);
+  assert.deepEqual([await periodsIn(store), store.keysIn('snapshots/').length], ['1-12', 1]);
+});
+
+/** Fails the uploads of segments until a snapshot has gone ahead of them. */
+async function startWithSnapshotAhead(t: TestContext) {
+  const leader = await startLeader(t, 9);
+  leader.store.before = (method, key) => assert.ok(method !== 'put' || !key.startsWith('log/'), 'the store is full');
+  while (leader.store.keysIn('snapshots/').length < 2) {
+    await leader.run(1);
+  }
+  return leader;
+}
+
+test('segments behind a snapshot are not skipped because the store throttles them', async (t) => {
+  const { store, node, run } = await startWithSnapshotAhead(t);
+  store.before = (method) => method === 'put' && Promise.reject({ name: 'SlowDown' });
+  await run(2);
+  store.before = () => undefined;
+  await run(1);
+  assert.equal(await periodsIn(store), `1-${node.index}`);
+});
+
+test('closing stores the segments behind a snapshot if they fit', async (t) => {
+  const { store, node, uploader } = await startWithSnapshotAhead(t);
+  store.before = () => undefined;
+  await uploader.finish();
+  assert.equal(await periodsIn(store), `1-${node.index}`);
+});
+
+test('closing warns of the gap if the segments behind a snapshot do not fit', async (t) => {
+  const { store, node, deps, uploader } = await startWithSnapshotAhead(t);
+  const warn = t.mock.method(deps.logger, 'warn');
+  await uploader.finish();
+  assert.equal(await periodsIn(store), `1-1 ${node.index}-${node.index}`);
+  assert.match(String(warn.mock.calls[0]?.arguments[1]), /the times in between are missing/);
+});

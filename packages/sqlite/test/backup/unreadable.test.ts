@@ -113,3 +113,16 @@ test('retention keeps what precedes unreadable snapshots, and does not fail', as
   assert.equal(uploader.status.retentionProblem, null);
   assert.deepEqual(await recoverWithoutUnreadable(t, store), upTo(6));
 });
+
+test('a store that throttles one folder is not damaged', async (t) => {
+  const { store, node, uploader, run } = await startLeader(t, 3);
+  await run(2);
+  const get = store.get.bind(store);
+  for (const error of [{ name: 'SlowDown' }, { $metadata: { httpStatusCode: 429 } }]) {
+    store.get = (key) => (key.startsWith('pages/') ? Promise.reject(error) : get(key));
+    await assert.rejects(read(store, store.keysIn('pages/')[0] ?? ''), error);
+    node.nowMs += CHECK_INTERVAL_MS;
+    await run(3);
+    assert.deepEqual([store.keysIn('damaged/'), uploader.status.problem !== null], [[], true]);
+  }
+});
