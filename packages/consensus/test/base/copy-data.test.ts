@@ -57,7 +57,7 @@ test('copies a value of any depth, but refuses to watch one that could not be co
       const found = Array.from({ length: 20_000 }).reduce<object>(innerOf, copy(nested(20_000)));
       assert.deepEqual([found, found === leaf], [leaf, false]);
     }
-    assert.ok(isDeepStrictEqual(copyOfWatched(nested(1023)), nested(1023)));
-    assert.throws(() => copyOfWatched(nested(20_000)), { name: 'TypeError', message: /deeper than 1024 levels/ });
+    assert.ok(isDeepStrictEqual(copyOfWatched(nested(511)), nested(511)));
+    assert.throws(() => copyOfWatched(nested(20_000)), { name: 'TypeError', message: /deeper than 512 levels/ });
   }
 });
