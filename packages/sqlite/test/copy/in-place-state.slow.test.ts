@@ -265,13 +265,15 @@ describe('the database file', () => {
   });
 
   test('is not replaced by that of the old cluster in a copied directory whose quorum was recovered', async (t) => {
-    const { open, first, third } = await startThree(t);
+    const { open, first, second, third } = await startThree(t);
     const expected = await counterOf(third);
     await third.close();
     const directory = open.directoryOf(4);
     cpSync(open.directoryOf(3), directory, { recursive: true });
     await first.run(COUNT);
     await recoverQuorum({ directory, nodeId: 3 });
+    await assert.rejects(open(3, { directory }), { code: 'IDENTITY' });
+    await Promise.all([first.close(), second.close()]);
     const recovered = await open(3, { directory });
     assert.deepEqual(await counterOf(recovered), expected);
     await recovered.run(COUNT);

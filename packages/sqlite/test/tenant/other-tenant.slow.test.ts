@@ -82,8 +82,11 @@ test('a tenant whose ID a reverted catalogue gives to another is saved, and is n
   const [id = 0, bob = ''] = [...second].find(([each]) => first.has(each)) ?? assert.fail('no ID was reused');
 
   const { parts } = await shops.start(3);
-  const isReplaced = (): boolean =>
-    Number(parts.log.summary(id)?.instanceId) > id && !parts.catalogue.state.moves.has(id);
+  const isReplaced = (): boolean => {
+    const { groups, moves } = parts.catalogue.state;
+    const generation = groups.get(id)?.replicas.find(({ host }) => host === 3)?.generation ?? 0;
+    return generation > id && Number(parts.log.summary(id)?.instanceId) === generation && !moves.has(id);
+  };
   await until(isReplaced, 'the new replica');
   assert.deepEqual(await (await shops.open(3, bob)).read(textsOf), [`of ${bob}`]);
   const replaced = join(pathOf(3), 'groups', 'replaced');
