@@ -4,9 +4,12 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
+import { until } from '../../../../../../test/support/until.ts';
 import { diskStateMachine } from '../../../../../coordination/src/store.ts';
+import { checkDirectoryFormat } from '../../../../src/adapters/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../../src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../../src/adapters/system/system-file-system.ts';
+import { PROTOCOL_MAX } from '../../../../src/base/ports/network.ts';
 import { startNode } from '../../../../src/index.ts';
 import { snapshotMeta } from '../../../support/core-kit.ts';
 import { temporaryDirectory } from './run-log-process.ts';
@@ -42,6 +45,8 @@ for (const [name, command] of Object.entries(CHANGES)) {
     const node = await start(t, root);
     const put = { type: 'put', key: Buffer.from('a'), value: Buffer.from('1') } as const;
     await node.propose(put);
+    // The node writes its format version in the background. That write would fail first, with another message.
+    await until(async () => (await checkDirectoryFormat(`${root}/data`)) === PROTOCOL_MAX);
     execFileSync('sh', ['-c', command], { cwd: root });
     await once(node.signal, 'abort');
     await assert.rejects(node.propose(put), { code: 'FATAL', message: /was removed or replaced while in use/ });
