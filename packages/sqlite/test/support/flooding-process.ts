@@ -18,7 +18,8 @@ const database = await openDatabaseOn('application', {
 const db = drizzle(database);
 /** Unlike `repeat`, this allocates the whole string on the heap. */
 const textOf = (bytes: number): string => JSON.parse(`"${'x'.repeat(bytes)}"`);
-const run = (text: string): Promise<unknown> => database.run(sql`INSERT INTO document VALUES (length(${text}))`);
+const run = (value: string | Uint8Array): Promise<unknown> =>
+  database.run(sql`INSERT INTO document VALUES (length(${value}))`);
 const outcomeOf = (write: Promise<unknown>): Promise<string> =>
   write.then(
     () => 'OK',
@@ -33,8 +34,8 @@ async function flood(name: string, bytes: number, write: (text: string) => Promi
     writes.push(outcomeOf(write(textOf(bytes))));
     await new Promise(setImmediate);
   }
-  // A write of the other size class is admitted.
-  const other = outcomeOf(run(textOf(bytes > 65_536 ? 100 : 30e6)));
+  // A write of the other size class is admitted. It is a blob, because building so long a text would fill the heap.
+  const other = outcomeOf(run(new Uint8Array(bytes > 65_536 ? 100 : 30e6)));
   blocker.rollBack();
   const outcomes = await Promise.all(writes);
   const applied = outcomes.filter((outcome) => outcome === 'OK').length;
