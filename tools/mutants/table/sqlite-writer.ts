@@ -22,7 +22,7 @@ export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
       {
         file: 'packages/sqlite/src/sql/sql-clock.ts',
         search: "reading === null || reading === 'none'",
-        replace: 'true',
+        replace: "reading === null || reading === 'none' || this.#toleranceMs >= 0",
       },
     ],
     options,
