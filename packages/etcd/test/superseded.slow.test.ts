@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { isMarkedSuperseded } from 'zlayer-consensus/extension';
 import { recoverQuorum } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { until } from '../../../test/support/until.ts';
@@ -52,6 +53,10 @@ test('the members of a superseded cluster reject calls until the recovered membe
     assert.match((await post(etcd, 'kv/range', { key })).message, /^nothing was applied/);
     await assert.rejects(etcd.keys.put('k', 'lost'), { code: 'PEER_REFUSED', reason: 'superseded' });
   }
+  // A member reports the code as soon as it is refused, but accepts the removal only once a leader has recorded that.
+  const hasMark = ({ node }: Etcd): boolean =>
+    [...node.metrics().membership.membership.nodes.values()].some(isMarkedSuperseded);
+  await until(() => old.every(hasMark));
   await recovered.shutdown();
   // Like etcd, a member refuses a removal shortly after an election.
   let message: string | undefined;
