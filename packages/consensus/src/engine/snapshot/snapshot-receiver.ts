@@ -92,6 +92,7 @@ export class SnapshotReceiver {
    */
   #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
   readonly #stopping = new AbortController();
+  #lastChunkMs = Number.NEGATIVE_INFINITY;
 
   constructor(env: Environment, deps: SnapshotReceiverDeps) {
     this.#env = env;
@@ -104,9 +105,16 @@ export class SnapshotReceiver {
     return this.#inbox.isBusy || this.#received !== null;
   }
 
+  /** When this node last accepted a chunk, by the monotonic clock. The sender polls with chunks during an installation. */
+  get lastChunkMs(): number {
+    return this.#lastChunkMs;
+  }
+
   /** Handles the next chunk of a snapshot from a peer. */
   async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
-    return await this.#inbox.take(from, chunk, timeoutMs);
+    const response = await this.#inbox.take(from, chunk, timeoutMs);
+    this.#lastChunkMs = this.#env.clock.nowMs();
+    return response;
   }
 
   async stop(): Promise<void> {
