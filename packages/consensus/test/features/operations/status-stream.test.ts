@@ -47,10 +47,14 @@ describe("the leader's view", () => {
     assert.deepEqual((await run(reader.next())).leader?.history, [], 'each event is sent once');
     cluster.hang(1);
     const hungMs = time.nowMs();
+    for (const id of [2, 3]) {
+      cluster.node(id).raft.runtimeConfig().elect(false);
+    }
     const stale = await run(reader.next());
     assert.equal(stale.leader?.status.nodeId, 1);
     assert.ok(stale.leader.ageMs >= time.nowMs() - hungMs - 1 && stale.leader.ageMs > 300);
     assert.notEqual(stale.leaderError, null);
+    cluster.node(2).raft.runtimeConfig().elect(true);
     await time.advance(3000);
     const { leader, leaderError } = await run(reader.next());
     assert.equal(leaderError, null);
@@ -58,6 +62,15 @@ describe("the leader's view", () => {
     assert.deepEqual([leader.history[0]?.number, leader.samples[0]?.number], [1, 1], 'the new leader sends all');
     const [former] = leader.status.members;
     assert.deepEqual([former?.health, former?.details], ['unreachable', null]);
+  });
+
+  test('comes from the new leader if it is elected during a call to a leader that hangs', async (t) => {
+    const { cluster, run } = await startVirtualCluster(t);
+    cluster.hang(1);
+    const updates = await run(Promise.all([2, 3, 4].map((id) => new StatusReader(cluster.node(id).raft).next())));
+    for (const { status, leader, leaderError } of updates) {
+      assert.deepEqual([leaderError, leader?.status.nodeId], [null, status.leader?.id]);
+    }
   });
 
   test('is missing on a node that knows no leader, or has stopped', async (t) => {
