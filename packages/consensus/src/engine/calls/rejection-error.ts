@@ -138,6 +138,10 @@ export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusE
 
 type ChangeRefusal = Exclude<MembershipRejection | TransferRejection, { code: 'not-leader' | 'transfer-in-progress' }>;
 
+function nameNodes(ids: readonly NodeId[]): string {
+  return ids.length === 1 ? `node ${ids[0]}` : `nodes ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)}`;
+}
+
 function changeError(rejection: ChangeRefusal, nodeId: NodeId): ConsensusError {
   switch (rejection.code) {
     case 'change-in-progress':
@@ -153,10 +157,10 @@ function changeError(rejection: ChangeRefusal, nodeId: NodeId): ConsensusError {
       return new MembershipError(`learner not found: ${rejection.nodeId}; add it with addLearner first`, rejection);
     case 'no-majority': {
       const { voters, responsive } = rejection;
-      const silent = voters.filter((id) => !responsive.includes(id)).join(', ');
+      const silent = voters.filter((id) => !responsive.includes(id));
       return new MembershipError(
-        `the voters would be ${voters.join(', ')}, of which only ${responsive.join(', ') || 'none'} are responsive; without a majority, ` +
-          `no writes or further changes would be possible. First remove or repair ${silent}, or override this check with 'force'`,
+        `the voters would be ${nameNodes(voters)}, but there is no response from ${nameNodes(silent)}; without a majority, ` +
+          `no writes or further changes would be possible. First repair or remove ${nameNodes(silent)}`,
         rejection,
       );
     }
