@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import type { Worker } from 'node:worker_threads';
+import { MessagePort, type Worker } from 'node:worker_threads';
 import { MembershipError, PeerRefusedError, TimeoutError } from 'zlayer-consensus';
 import { GroupClient } from 'zlayer-groups';
 import { NodeProcess } from '../../../../test/support/node-process.ts';
@@ -106,6 +106,34 @@ test('a read is repeated if the leader refuses it, as it does while the replica 
   const { mock } = t.mock.method(node, 'read');
   mock.mockImplementationOnce(() => Promise.reject(new PeerRefusedError('node', 'not a member')));
   assert.deepEqual(await database.read(textsOf), []);
+});
+
+test('a read needs no attempt on the thread of the application, and concurrent reads share their messages', async (t) => {
+  const shops = await Shops.start(1, STAY_AWAKE);
+  t.after(() => shops.close());
+  const databases = await Promise.all(['a', 'b', 'c'].map((tenant) => shops.open(1, tenant)));
+  const { mock } = t.mock.method(MessagePort.prototype, 'postMessage');
+  await Promise.all(databases.map((database) => database.read(textsOf)));
+  const messages = mock.calls.map(({ arguments: [sent] }) => [sent].flat().flatMap(({ name }) => name ?? []));
+  assert.deepEqual(
+    messages.filter((names) => names.some((name) => ['waitUntilFresh', 'run', 'attempt'].includes(name))),
+    [['waitUntilFresh', 'waitUntilFresh', 'waitUntilFresh']],
+  );
+});
+
+test('invalid options fail one read or `open`, but not the others of the same tick', async (t) => {
+  const shops = await Shops.start(1, STAY_AWAKE);
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'a');
+  const notCloneable = Object({ timeoutMs: () => 1 });
+  await Promise.all([
+    database.read(textsOf, { timeoutMs: CONFIG.proposeTimeoutMs }),
+    assert.rejects(database.read(textsOf, notCloneable), TypeError),
+    assert.rejects(database.read(textsOf, { timeoutMs: -1 }), RangeError),
+    assert.rejects(database.read(textsOf, Object({ consistency: 'fresh' })), TypeError),
+    assert.rejects(shops.host(1).open('shop', 'a', notCloneable), TypeError),
+    shops.open(1, 'a'),
+  ]);
 });
 
 test('`authorize` runs on the thread of the application, for calls and for the groups in a result', async (t) => {
