@@ -117,7 +117,7 @@ function helpOf(call: string): string | undefined {
   const [program = '', first = '', second] = call.split(' ');
   const main = MAIN_FILES.get(program);
   if (main === undefined) {
-    const command = ['groups', 'dead-letters'].includes(first) ? `${first} ${second}` : first;
+    const command = ['groups', 'timers', 'effects', 'dead-letters'].includes(first) ? `${first} ${second}` : first;
     return helps.get(command === 'help' ? program : `${program} ${command}`);
   }
   // zlayer-etcd has one help text for everything.

@@ -57,6 +57,8 @@ export interface StuckWork {
   readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
   /** Why pending work cannot run; otherwise `null`. */
   readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
+  /** The key of a timer that the leader cannot fire. Only from cluster version 7. */
+  readonly failingTimer?: string | undefined;
 }
 
 /**

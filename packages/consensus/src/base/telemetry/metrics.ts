@@ -23,6 +23,10 @@ export interface AppStatus {
   readonly pendingTimers: number;
   /** When the earliest timer is due, in ms since 1970 by the log's time; `null` if there is none. */
   readonly nextTimerMs: number | null;
+  /** True if the command of the earliest timer has `graceMs`, so that the timer may wait past `nextTimerMs`. */
+  readonly nextTimerHasGrace: boolean;
+  /** One of the timers that the leader cannot fire, with the reason; `null` if none is known. */
+  readonly failingTimer: { readonly key: string; readonly command: string; readonly error: string } | null;
   /**
    * When the next attempt of an effect is due, in ms since 1970 by the log's time; `null` if no effect with a handler
    * is pending or failing.
