@@ -1,7 +1,10 @@
 /** The definition of a metric: its OpenTelemetry name, and the source of its values. */
 
-/** A label value, such as a peer ID, and the metric's value for it. The label is `null` if the metric has none. */
-export type Reading = readonly [of: string | null, value: number];
+/** The value of a metric's own label, such as a peer ID, or one for each of its labels. `null` omits a label. */
+export type LabelValues = string | null | readonly (string | null)[];
+
+/** One series of a metric, and its value. */
+export type Reading = readonly [of: LabelValues, value: number];
 
 interface CommonSpec {
   /** The name without the prefix `zlayer.consensus.`. The name for Prometheus is derived from it. */
@@ -9,13 +12,19 @@ interface CommonSpec {
   /** The unit in OpenTelemetry's notation. A word in braces only names what is counted. */
   readonly unit: 's' | 'By' | '1' | '' | `{${string}}`;
   readonly description: string;
-  /** The name of the metric's own label, if it has one. */
-  readonly attribute?: string;
+  /** The names of the metric's own labels, if it has any. */
+  readonly attribute?: string | readonly string[];
 }
 
 /** A metric that is read at each scrape. */
 export interface GaugeSpec<Sample = unknown> extends CommonSpec {
   readonly type: 'gauge';
+  readonly read: (sample: Sample) => readonly Reading[];
+}
+
+/** A counter that is read at each scrape. */
+export interface TallySpec<Sample = unknown> extends CommonSpec {
+  readonly type: 'counter';
   readonly read: (sample: Sample) => readonly Reading[];
 }
 
@@ -32,7 +41,7 @@ export interface MeasuredSpec extends CommonSpec {
  * A metric. Its name must be unique on a node, except that gauges of extensions may share a name (see
  * `Extension.metrics`).
  */
-export type MetricSpec<Sample = unknown> = GaugeSpec<Sample> | MeasuredSpec;
+export type MetricSpec<Sample = unknown> = GaugeSpec<Sample> | TallySpec<Sample> | MeasuredSpec;
 
 /** Returns the readings of a gauge without a label: none if the value is unknown. */
 export function one(value: number | null): readonly Reading[] {

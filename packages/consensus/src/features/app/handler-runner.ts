@@ -6,6 +6,7 @@ import { StorageError } from '../../base/errors.ts';
 import type { Clock } from '../../base/ports/clock.ts';
 import { systemClock } from '../../base/system/system-ports.ts';
 import type { AppHost, HandlerObserver } from '../../node/node-app.ts';
+import type { CommandOutcome, CommandTallies, CommandTally } from '../../node/telemetry/command-tallies.ts';
 import type { Context } from './context.ts';
 import type { GroupContext } from './handlers.ts';
 import type { AnyQuery, Registry } from './registry.ts';
@@ -34,6 +35,7 @@ export class HandlerRunner {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #run: Run;
   readonly #runOnViews: Run;
+  #tallies: ReadonlyMap<string, CommandTally> | null = null;
 
   constructor(registry: Registry, host: AppHost, memory: InMemory | null) {
     this.#registry = registry;
@@ -51,7 +53,33 @@ export class HandlerRunner {
     return this.#memory === null || (clusterVersion >= ROLLBACK_VERSION && call.rollsBack !== false);
   }
 
+  /** Starts counting commands. The replay at a start, or when a group wakes, comes earlier and is thus not counted. */
+  countIn(tallies: CommandTallies): void {
+    this.#tallies = tallies.define(this.#group?.kind ?? null, this.#registry.allCommands.keys());
+  }
+
+  /** Counts a call that did not run, because its idempotency key was known. */
+  countRepeated(command: string): void {
+    this.#tallies?.get(command)?.add('repeated', 0);
+  }
+
   command(transaction: AppTransaction, call: CommandRequest, context: Context, rollsBack: boolean): AppResponse {
+    const startedMs = this.#clock.nowMs();
+    let outcome: CommandOutcome = 'failed';
+    try {
+      const response = this.#runInStore(transaction, call, context, rollsBack);
+      outcome = isRejected(response) ? 'rejected' : 'ok';
+      return response;
+    } finally {
+      const durationMs = this.#clock.nowMs() - startedMs;
+      this.#tallies?.get(call.command)?.add(outcome, durationMs);
+      if (rollsBack) {
+        this.#reportIfSlow('command', call.command, durationMs);
+      }
+    }
+  }
+
+  #runInStore(transaction: AppTransaction, call: CommandRequest, context: Context, rollsBack: boolean): AppResponse {
     const journal = this.#memory?.journal;
     if (journal === undefined) {
       const run = (): AppResponse => this.#run(transaction.state, call, context);
@@ -59,15 +87,9 @@ export class HandlerRunner {
     }
     // Safe: a state in memory is an object.
     const state = transaction.state as object;
-    if (!rollsBack) {
-      return journal.bypass(state, () => this.#run(state, call, context));
-    }
-    const startedMs = this.#clock.nowMs();
-    try {
-      return journal.attempt(state, (view) => this.#runOnViews(view, call, context), isRejected);
-    } finally {
-      this.#reportIfSlow('command', call.command, startedMs);
-    }
+    return rollsBack
+      ? journal.attempt(state, (view) => this.#runOnViews(view, call, context), isRejected)
+      : journal.bypass(state, () => this.#run(state, call, context));
   }
 
   /** @param view What the store's state machine passes to a read. */
@@ -83,12 +105,11 @@ export class HandlerRunner {
     try {
       return handler.run(view, input, context);
     } finally {
-      this.#reportIfSlow('query', name, startedMs);
+      this.#reportIfSlow('query', name, this.#clock.nowMs() - startedMs);
     }
   }
 
-  #reportIfSlow(kind: 'command' | 'query', name: string, startedMs: number): void {
-    const durationMs = this.#clock.nowMs() - startedMs;
+  #reportIfSlow(kind: 'command' | 'query', name: string, durationMs: number): void {
     if (durationMs >= SLOW_MS) {
       this.#memory?.observer.onSlow(kind, name, durationMs);
     }

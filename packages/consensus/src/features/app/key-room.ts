@@ -17,7 +17,7 @@ import { KeysInFlight } from './keys-in-flight.ts';
 import type { Registry } from './registry.ts';
 import type { CommandRequest, KeyLimits } from './requests.ts';
 import type { Usage } from './row-index.ts';
-import { type AppStore, firstRow, KEYS_BY_AGE, type ReadTables } from './tables.ts';
+import { type AppStore, firstRow, KEYS, KEYS_BY_AGE, type ReadTables } from './tables.ts';
 
 /** The defaults of how long a key is kept while there is room, and in any case. */
 const RETENTION_MS = 86_400_000;
@@ -55,6 +55,7 @@ export class KeyRoom {
   readonly #inFlight = new KeysInFlight();
   /** The last result of `#young`, which a flood of refused calls shares. */
   #measured: { readonly index: number; readonly timeMs: number; readonly young: Usage } | null = null;
+  #count = 0;
   #isWarning = false;
   #isTicking = false;
   /** Any command of the application. A tick must name one, but does not run it. */
@@ -102,6 +103,18 @@ export class KeyRoom {
     // The request names a count, because the size of a stored outcome may differ between replicas.
     const room = { keys: Math.floor(count / fullness), keptMs: this.#keptMs };
     return { ...this.#limits, maxKeys: Math.max(room.keys, this.#young(memory).count + SPARE_KEYS), room };
+  }
+
+  /** Returns the number of stored keys. Never throws. Once the node has stopped, returns the last number that was read. */
+  count(): number {
+    if (this.#handle.stopped === null) {
+      try {
+        this.#count = this.#store.readTables((tables) => tables.size(KEYS) + tables.size(KEYS_BY_AGE));
+      } catch (error) {
+        this.#handle.env.fail(error);
+      }
+    }
+    return this.#count;
   }
 
   /** Sets or clears the health warning. Call it once per heartbeat interval. */

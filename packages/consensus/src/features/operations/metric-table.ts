@@ -8,10 +8,12 @@ import {
   type MetricSpec,
   one,
   type Reading,
+  type TallySpec,
 } from '../../base/telemetry/metric-spec.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
 import type { ClusterView } from '../../cluster/cluster-view.ts';
 import { faultTolerance } from '../../cluster/policies.ts';
+import type { Usage } from '../../node/service/usage.ts';
 import type { MetricsRegistry } from '../../node/telemetry/metrics-registry.ts';
 
 /** The data from which all metrics of one scrape are computed. */
@@ -20,6 +22,7 @@ export interface NodeSample {
   readonly health: NodeHealth;
   readonly config: ConsensusConfig;
   readonly registry: MetricsRegistry;
+  readonly usage: Usage;
   /** The leader's view of the members, or `null` on a node that is not the leader. */
   readonly view: ClusterView | null;
   /** The codes of all possible health reasons, including those of the node's extensions. */
@@ -146,6 +149,43 @@ const GAUGES: readonly GaugeSpec<NodeSample>[] = [
     description: 'The size of the log and the snapshots on disk.',
     read: ({ metrics }) => one(metrics.usedDiskBytes),
   },
+  {
+    name: 'watches',
+    type: 'gauge',
+    unit: '{watch}',
+    description: 'The watches of queries that the node serves.',
+    read: ({ usage }) => one(usage.watchCount),
+  },
+  {
+    name: 'idempotency_keys',
+    type: 'gauge',
+    unit: '{key}',
+    description: 'The stored idempotency keys. A host counts those of its awake replicas.',
+    read: ({ usage }) => one(usage.keyCount),
+  },
+];
+
+/** The time is a counter. A histogram would add 21 series for each command, and a call of OpenTelemetry to each write. */
+const COMMANDS: readonly TallySpec<NodeSample>[] = [
+  {
+    name: 'command.calls',
+    type: 'counter',
+    unit: '{call}',
+    description: 'The calls of the command that the node has applied, by outcome.',
+    attribute: ['kind', 'command', 'outcome'],
+    read: ({ usage }) =>
+      usage.commands.flatMap(({ kind, name, calls }) =>
+        Object.entries(calls).map(([outcome, count]): Reading => [[kind, name, outcome], count]),
+      ),
+  },
+  {
+    name: 'command.time',
+    type: 'counter',
+    unit: 's',
+    description: 'The time that the node has spent running the command.',
+    attribute: ['kind', 'command'],
+    read: ({ usage }) => usage.commands.map(({ kind, name, totalMs }) => [[kind, name], totalMs / 1000]),
+  },
 ];
 
 const COUNTERS: readonly MeasuredSpec[] = [
@@ -267,6 +307,6 @@ const HISTOGRAMS: readonly MeasuredSpec[] = [
   },
 ];
 
-export const METRICS: readonly NodeMetric[] = Object.freeze([...GAUGES, ...COUNTERS, ...HISTOGRAMS]);
+export const METRICS: readonly NodeMetric[] = Object.freeze([...GAUGES, ...COMMANDS, ...COUNTERS, ...HISTOGRAMS]);
 
 export const METRIC_PREFIX = 'zlayer.consensus.';

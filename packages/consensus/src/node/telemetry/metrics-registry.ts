@@ -7,6 +7,7 @@ import type { Logger, Observer } from '../../base/ports/telemetry.ts';
 import type { Events, NodeEvent } from '../../base/telemetry/events.ts';
 import { Histogram } from '../../base/telemetry/histogram.ts';
 import type { NodeId } from '../../core/ids.ts';
+import { CommandTallies } from './command-tallies.ts';
 import { type EventSource, lineOf } from './event-messages.ts';
 
 /** Receives each duration as it is measured, in ms. */
@@ -40,6 +41,8 @@ const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
 const RECURRING_MS = 60_000;
 
 export class MetricsRegistry implements Observer {
+  /** The observer does not receive these, because they change with every command. */
+  readonly commands: CommandTallies = new CommandTallies();
   readonly #observer: Observer;
   readonly #counts = new Map<string, number>();
   readonly #durations = new Map<string, Histogram>();
