@@ -20,6 +20,8 @@ interface CommonSpec {
 export interface GaugeSpec<Sample = unknown> extends CommonSpec {
   readonly type: 'gauge';
   readonly read: (sample: Sample) => readonly Reading[];
+  /** Returns the value that OpenTelemetry gets for a series that has ended. It must raise no alert. Default: 0. */
+  readonly neutral?: (sample: Sample, lastValue: number) => number;
 }
 
 /** A counter that is read at each scrape. */

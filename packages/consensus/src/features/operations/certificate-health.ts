@@ -22,6 +22,7 @@ export function certificateMetric(daysLeft: () => number | null): MetricSpec {
     unit: '{day}',
     description: "The days until the node's TLS certificate or its authority expires.",
     read: () => one(daysLeft()),
+    neutral: (_sample, lastValue) => lastValue,
   };
 }
 

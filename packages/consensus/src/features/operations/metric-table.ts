@@ -37,6 +37,12 @@ function ofPeers({ metrics }: NodeSample, read: (peer: PeerReplication) => numbe
   return [...(metrics.replication ?? [])].map(([peer, replication]) => [String(peer), read(replication)]);
 }
 
+/** The failures that the voters tolerate if all are healthy, and at least 1. The leader's value is never higher. */
+function bestTolerance({ metrics }: NodeSample): number {
+  const voterCount = new Set(metrics.membership.membership.configs.flat()).size;
+  return Math.max(1, Math.floor((voterCount - 1) / 2));
+}
+
 type PeerReplication = NonNullable<RaftMetrics['replication']> extends ReadonlyMap<number, infer Peer> ? Peer : never;
 
 const GAUGES: readonly GaugeSpec<NodeSample>[] = [
@@ -99,6 +105,7 @@ const GAUGES: readonly GaugeSpec<NodeSample>[] = [
     unit: '{voter}',
     description: 'The number of further voter failures that the cluster tolerates. Leader only.',
     read: ({ view }) => one(view && faultTolerance(view)),
+    neutral: bestTolerance,
   },
   {
     name: 'quorum.contact.age',
@@ -141,6 +148,7 @@ const GAUGES: readonly GaugeSpec<NodeSample>[] = [
     unit: 'By',
     description: 'The free space on the fullest disk of the node.',
     read: ({ metrics }) => one(metrics.freeDiskBytes),
+    neutral: (_sample, lastValue) => lastValue,
   },
   {
     name: 'disk.used',
