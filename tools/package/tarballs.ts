@@ -19,21 +19,31 @@ const LIBRARY_FILES = ['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'deploy', 
 
 /** Writes one tarball per package to `destination`. The packages must include the library. */
 export function packWorkspaces(workspaces: readonly Workspace[], destination: string): void {
+  withAssembled(workspaces, (stage) => {
+    const folders = workspaces.map(({ manifest }) => join(stage, manifest.name));
+    mkdirSync(destination, { recursive: true });
+    npm(['pack', '--silent', ...folders, '--pack-destination', resolve(destination)], stage);
+  });
+}
+
+/**
+ * Builds the packages, which must include the library, and calls `use` with a temporary folder. It has the contents of
+ * each tarball in a subfolder with the package's name.
+ */
+export function withAssembled(workspaces: readonly Workspace[], use: (stage: string) => void): void {
   const manifests = workspaces.map(({ manifest }) => publishedManifest(manifest));
   npm(['run', '--silent', 'build', ...workspaces.map(({ folder }) => `--workspace=${folder}`)], ROOT);
   const stage = mkdtempSync(join(tmpdir(), 'zlayer-pack-'));
   try {
-    const folders = workspaces.map((workspace, position) => {
+    for (const [position, workspace] of workspaces.entries()) {
       const folder = join(stage, workspace.manifest.name);
       copyFiles(workspace, folder);
       writeFileSync(join(folder, 'package.json'), `${manifests[position]}\n`);
-      return folder;
-    });
+    }
     for (const path of globSync(['*/*.md', `${LIBRARY}/docs/**/*.md`, `${LIBRARY}/examples/*.md`], { cwd: stage })) {
       rewriteLinks(join(stage, path), join(stage, LIBRARY));
     }
-    mkdirSync(destination, { recursive: true });
-    npm(['pack', '--silent', ...folders, '--pack-destination', resolve(destination)], stage);
+    use(stage);
   } finally {
     rmSync(stage, { recursive: true });
   }
