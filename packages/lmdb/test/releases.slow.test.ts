@@ -43,6 +43,29 @@ test('an application is upgraded with a migration, and a renamed effect is found
   }
 });
 
+test('a release may remove a command and change a response, but not what the other commands write', async (t) => {
+  const folder = temporaryDirectory();
+  const { command, define } = appBuilder<StateTransaction, StateReadTransaction>();
+  const adding = (step: number, response: string) =>
+    command({
+      run(rows) {
+        const totals = rows.table<string, number>('totals');
+        totals.put('orders', 2 * (totals.get('orders') ?? 0) + step);
+        return response;
+      },
+    });
+  const release = (commands: Record<string, ReturnType<typeof adding>>) => ({
+    app: (name: string) => lmdbApp(define({ commands }), { directory: join(folder, name) }),
+  });
+  const cluster = await startTestCluster({ ...release({ kept: adding(1, 'a'), removed: adding(5, 'a') }), nodes: 1 });
+  t.after(() => cluster.close());
+  for (const name of ['removed', 'kept', 'removed']) {
+    await cluster.run(Promise.resolve(cluster.node(1).commands[name]?.()));
+  }
+  await cluster.upgrade(release({ kept: adding(1, 'b') }));
+  await assert.rejects(cluster.upgrade(release({ kept: adding(2, 'b') })), /their checksums differ/);
+});
+
 test('a watch sees a write, a migration and a snapshot', async (t) => {
   const folder = temporaryDirectory();
   const double = (rows: StateTransaction): void => rows.table('totals').put('all', 2 * totalOf(rows));

@@ -44,17 +44,11 @@ test('a leap of the clock at a start expires no young key', async (t) => {
   assert.notEqual(await cluster.run(call('first')), first);
 });
 
-test('the rejection of a query fails its call', async (t) => {
+test('the rejection of a query fails calls and watches, on a node and on a client', async (t) => {
   const { cluster } = await start(t);
-  assert.equal(
-    httpStatus(
-      await cluster.run(
-        cluster
-          .node(1)
-          .queries.find()
-          .catch((error: unknown) => error),
-      ),
-    ),
-    404,
-  );
+  for (const { find } of [cluster.node(1).queries, cluster.client().app<typeof app>().queries]) {
+    for (const call of [() => find(), () => find.watch()[Symbol.asyncIterator]().next()]) {
+      await assert.rejects(cluster.run<unknown>(call()), (error) => httpStatus(error) === 404);
+    }
+  }
 });

@@ -1,19 +1,19 @@
 /** Records what the nodes of a test cluster apply, so that the results of two releases can be compared. */
 
-import { inspect } from 'node:util';
-import { FailedRequest } from 'zlayer-consensus';
 import type { AppliedState, Command, Commands, StateMachine } from 'zlayer-consensus/ports';
 import { copyOfData } from 'zlayer-consensus/toolkit';
-import { differenceOf } from '../difference.ts';
+import { Results, type Source } from './results.ts';
 
 type AnyStateMachine = StateMachine<unknown, unknown>;
 
-interface Applied {
+export interface Applied {
   readonly position: AppliedState;
   readonly version: number;
   /** The `nonce` of the request's `ApplyContext`; 0 until a state machine has received the request. */
   nonce: number;
   clusterVersion: number;
+  /** The command of an application that the request ran, and the first release that ran it. */
+  command: { readonly name: string; readonly release: object } | null;
   /**
    * Returns a new copy of the request to replay on `machine`. Returns `null` if the entry activates a request version,
    * and `machine` has no migration to that version.
@@ -26,7 +26,7 @@ export class AppliedRequests {
   difference: string | null = null;
   /** The recorded requests, by log index and in log order. */
   readonly #applied = new Map<number, Applied>();
-  readonly #results = new Map<number, { readonly by: string; readonly result: unknown }>();
+  readonly #results = new Results();
   readonly #onMistake: (error: unknown) => void;
 
   /**
@@ -37,17 +37,14 @@ export class AppliedRequests {
     this.#onMistake = onMistake;
   }
 
-  /**
-   * Records the requests of a state machine, and compares its results with the results of other state machines. `by`
-   * names the state machine in messages.
-   */
-  observe(machine: AnyStateMachine, by: string): void {
+  /** Records the requests of a state machine, and compares its results with the results of other state machines. */
+  observe(machine: AnyStateMachine, source: Source): void {
     const apply = machine.apply.bind(machine);
     const activationRequest = machine.activationRequest?.bind(machine);
     let current: Commands<unknown, unknown> | null = null;
     machine.apply = (commands) => {
       current = commands;
-      return apply(this.#observed(commands, by));
+      return apply(this.#observed(commands, source));
     };
     // The activation of a request version is recorded even if this release has no migration for it, because a later
     // release may have one.
@@ -66,32 +63,27 @@ export class AppliedRequests {
     return first === undefined || first.version >= (versions?.min ?? 1);
   }
 
-  /** Applies the recorded requests up to `lastIndex` to a new state machine. */
-  async replay(machine: AnyStateMachine, lastIndex: number): Promise<void> {
-    const recorded = [...this.#applied.values()].filter(({ position }) => position.lastApplied.index <= lastIndex);
-    for (const { position, version, clusterVersion, nonce, requestFor } of recorded) {
-      const given = requestFor(machine);
-      const context = { logId: position.lastApplied, timeMs: position.lastTimeMs, version, nonce };
-      const queue = given === null ? [] : [{ ...given, context }];
-      await machine.apply({
-        applied: position,
-        clusterVersion,
-        next: () => queue.pop() ?? null,
-        respond: () => undefined,
-        changedRecords: () => [],
-        reportMistake: this.#onMistake,
-        reportDifference: () => undefined,
-      });
+  /** Records that the entry at `index` runs a command of an application, which a timer's request does not name. */
+  noteCommand(index: number, name: string, release: object): void {
+    const applied = this.#applied.get(index);
+    if (applied !== undefined) {
+      applied.command ??= { name, release };
     }
+  }
+
+  /** Returns the recorded requests up to `lastIndex`, in log order. */
+  upTo(lastIndex: number): readonly Applied[] {
+    return [...this.#applied.values()].filter(({ position }) => position.lastApplied.index <= lastIndex);
   }
 
   #add(position: AppliedState | undefined, version: number, requestFor: Applied['requestFor']): void {
     if (position !== undefined && !this.#applied.has(position.lastApplied.index)) {
-      this.#applied.set(position.lastApplied.index, { position, version, clusterVersion: 1, nonce: 0, requestFor });
+      const applied = { position, version, clusterVersion: 1, nonce: 0, command: null, requestFor };
+      this.#applied.set(position.lastApplied.index, applied);
     }
   }
 
-  #observed(commands: Commands<unknown, unknown>, by: string): Commands<unknown, unknown> {
+  #observed(commands: Commands<unknown, unknown>, source: Source): Commands<unknown, unknown> {
     const unanswered: Command<unknown>[] = [];
     return {
       get applied() {
@@ -118,37 +110,15 @@ export class AppliedRequests {
         commands.respond(response);
         const command = unanswered.shift();
         if (command !== undefined) {
-          this.#compare(command, by, comparable(response));
+          this.difference ??= this.#results.compare(command, source, response);
         }
       },
       changedRecords: () => commands.changedRecords(),
       reportMistake: this.#onMistake,
       reportDifference: (description) => {
-        this.difference ??= `${by} differs at entry ${commands.applied.lastApplied.index}: ${description}`;
+        this.difference ??= `${source.name} differs at entry ${commands.applied.lastApplied.index}: ${description}`;
         commands.reportDifference(description);
       },
     };
   }
-
-  #compare({ request, context }: Command<unknown>, by: string, result: unknown): void {
-    const { index } = context.logId;
-    const first = this.#results.get(index);
-    if (first === undefined) {
-      this.#results.set(index, { by, result });
-      return;
-    }
-    const difference = this.difference === null ? differenceOf(result, first.result) : null;
-    if (difference !== null) {
-      this.difference = `${by} and ${first.by} have different results for entry ${index}, ${inspect(request)}: ${difference}`;
-    }
-  }
-}
-
-/**
- * Returns the form in which a response is compared. Every error is replaced by the string `threw`, so that two releases
- * may word their errors differently. This includes a stored error that is returned for a repeated idempotency key.
- */
-function comparable(response: unknown): unknown {
-  const hasThrown = response instanceof FailedRequest || Object(response).failure === 'threw';
-  return hasThrown ? 'threw' : copyOfData(response);
 }

@@ -30,23 +30,34 @@ describe('upgrade', () => {
   const versions = { min: 1, max: 2 };
   const migrations = { 2: (state: Bank) => void Object.assign(state, { refunds: 0 }) };
 
-  test('lets each upgraded node lead, and then activates the new version', async () => {
+  test('lets each upgraded node lead, then activates the new version, and calls the function once more', async () => {
     const cluster = await startBank(3);
     const leaders: unknown[] = [];
+    let lastVersion = 0;
     const next = { ...bank((_cents, version) => (version < 2 ? 1 : 5)), versions, migrations };
     await cluster.upgrade(next, async (node) => {
       leaders.push(node.leaderId());
+      lastVersion = node.requestVersion();
       await (node.nodeId < 3 && cluster.run(node.propose(9)));
     });
     await cluster.run(cluster.node(1).propose(5));
-    assert.deepEqual([leaders, await cluster.agreedState()], [[1, 2, 3], { cents: 960, refunds: 0 }]);
+    assert.deepEqual(
+      [leaders, lastVersion, await cluster.agreedState()],
+      [[1, 2, 3, 3], 2, { cents: 960, refunds: 0 }],
+    );
     await cluster.upgrade({ ...next, versions: { min: 2, max: 2 } });
   });
 
-  test('fails for another result or state, even if a snapshot covers the request', async () => {
+  test('fails for another outcome or state, even if a snapshot covers the request', async () => {
     const releases = [
-      [bank(() => 5), /the new release and node 1 have different results for entry \d+, 9:/],
-      [bank(() => 1, String), /different results/],
+      [bank(() => 5), /does not reproduce.*\+ +cents: 986/s],
+      [
+        bank(
+          () => 1,
+          () => assert.fail(),
+        ),
+        /entry \d+, 9: the new release threw, but node 1 returned a value/,
+      ],
       [{ ...bank(() => 1), initialState: (): Bank => ({ cents: 1000, refunds: 0 }) }, /\+ +refunds: 0/],
     ] as const;
     for (const [release, message] of releases) {
@@ -60,7 +71,33 @@ describe('upgrade', () => {
     const cluster = await startBank(3);
     const next = bank((cents) => (cents > 100 ? 0 : 1));
     const upgrade = cluster.upgrade(next, (node) => cluster.run(node.propose(200)));
-    await assert.rejects(upgrade, /node \d and node \d have different results for entry \d+, 200:/);
+    await assert.rejects(upgrade, /the upgrade failed.*differ|different states/s);
+  });
+
+  test('fails for a response that differs between the nodes of one release', async () => {
+    let count = 0;
+    const next = bank(
+      () => 1,
+      () => ++count,
+    );
+    const cluster = await startBank(3);
+    const upgrade = cluster.upgrade(next, (node) => cluster.run(node.propose(1)));
+    await assert.rejects(upgrade, /node \d and node \d have different results for entry \d+, 1:/);
+  });
+
+  test('checks what the function does after the activation', async () => {
+    let count = 0;
+    const next = {
+      ...bank(
+        (_cents, version) => (version < 2 ? 1 : ++count),
+        () => null,
+      ),
+      versions,
+    };
+    const cluster = await startBank(3);
+    let callCount = 0;
+    const upgrade = cluster.upgrade(next, (node) => ++callCount === 4 && cluster.run(node.propose(1)));
+    await assert.rejects(upgrade, /differ/);
   });
 
   test('fails for a migration that throws, or whose version is already active', async () => {
