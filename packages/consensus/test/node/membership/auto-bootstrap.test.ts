@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { MemLogStore } from '../../../src/adapters/storage/memory/index.ts';
+import { gracePeriodMs } from '../../../src/base/config.ts';
 import {
   AlreadyInitializedError,
   ConfigError,
@@ -167,6 +168,22 @@ describe('bootstrapIfNeeded', () => {
     assert.equal(await call, false);
     assert.equal(await late.read(() => cluster.value(4, 'paid')), 'yes');
   });
+});
+
+test('advises an empty store for a joining node only after the grace period', async (t) => {
+  const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
+  const { inbound } = cluster.node(2).raft.runtime;
+  const response = inbound.handshakeResponse();
+  t.mock.method(inbound, 'handshakeResponse', () => ({ ...response, clusterId: 'gone' }));
+  const node = cluster.node(1);
+  const { clock, config } = node.raft.runtime.env;
+  const startMs = clock.nowMs();
+  const advised = waitsFor(node, /start node 2, which holds no data, with an empty store/);
+  const ended = errorOf(begin(cluster, 1));
+  await advised;
+  assert.ok(clock.nowMs() - startMs >= gracePeriodMs(config));
+  await cluster.stop(1);
+  await ended;
 });
 
 describe('a node that lost its store', () => {
