@@ -1,13 +1,14 @@
 /** Checks with programs that write once and print the result: the README, runtimes, compilers, bundlers and test runners. */
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, globSync, realpathSync, renameSync, rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { delimiter, dirname, join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import library from '../../packages/consensus/package.json' with { type: 'json' };
 import { findCodeBlocks, findLinks, readRepositoryFile } from '../docs/markdown.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { documentedCommand, type Project } from './project.ts';
 
+const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const MODULES = fileURLToPath(new URL('../../node_modules/', import.meta.url));
 
 /** The functions of fixtures/writes.mjs, and the package that each uses. */
@@ -84,8 +85,30 @@ export async function freeAddressPrefix(): Promise<string> {
   }
 }
 
+/** Installs the library as the README does, from a repository that has the files of this working tree. */
+async function installFromGit(project: Project): Promise<void> {
+  const repository = join(project.folder, 'library.git');
+  const git = `git --git-dir=${repository} --work-tree=${ROOT} -c user.name=test -c user.email=test@example.com`;
+  await project.run(`git init --bare ${repository}`);
+  await project.run(`${git} add --all`);
+  await project.run(`${git} commit --quiet --no-gpg-sign --no-verify --message=library`);
+  const readme = readRepositoryFile('README.md');
+  const [fromGit = ''] = /^npm install git\+URL$/m.exec(readme) ?? [];
+  // npm runs on the machine's own Node.js, which may be too old for the build.
+  const path = process.env['PATH']?.split(delimiter).filter((folder) => !folder.includes('node_modules'));
+  await project.run(`PATH='${path?.join(delimiter)}' ${fromGit.replace('URL', pathToFileURL(repository).href)}`);
+  const [peer = ''] = /npm install PATH[^`]+/.exec(readme) ?? [];
+  await project.run(`${peer.replace('PATH/TO', project.tarballs)} --ignore-scripts`);
+  const { packages } = JSON.parse(project.read('package-lock.json'));
+  const copies = Object.keys(packages).filter((folder) => folder.endsWith(`/${library.name}`));
+  assert.deepEqual(
+    copies.map((folder) => packages[folder].resolved.slice(0, 4)),
+    ['git+'],
+  );
+}
+
 export async function checkReadme(project: Project): Promise<void> {
-  await project.installAsIn('README.md');
+  await installFromGit(project);
   await runReadmeProgram(project, 'node');
 
   const entryPoints = Object.keys(library.exports).filter((path) => path !== './package.json');

@@ -60,6 +60,11 @@ describe('package.json', () => {
     assert.match(manifest.devDependencies.node, /^24\.\d+\.\d+$/);
   });
 
+  // With `exports`, the name would resolve to the root instead of the workspace. See `git-install.ts`.
+  test('has the name of the library for installations from git, but no exports', () => {
+    assert.deepEqual([manifest.name, 'exports' in manifest], ['zlayer-consensus', false]);
+  });
+
   test('pins every development dependency to an exact version', () => {
     for (const [name, version] of Object.entries(manifest.devDependencies)) {
       assert.match(version, /^(npm:\w+@)?\d+\.\d+\.\d+$/, name);
