@@ -26,10 +26,10 @@ const FIRST = {
   response: (count: number): unknown => ({ count }),
   refuse: (): unknown => reject({ code: 'FULL', message: 'full' }),
   fail: (): unknown => assert.fail('a bug'),
-  view: (shop: Shop): unknown => shop.orders.length,
+  view: (shop: { readonly orders: readonly object[] }): unknown => shop.orders.length,
   input: atLeast(-1),
   periodMs: 2000,
-  mail: { run: (): unknown => 'sent', maxAttempts: 5, backoffMs: 100 },
+  mail: { run: (_input: undefined): unknown => 'sent', maxAttempts: 5, backoffMs: 100 },
   /** Whether `place` emits `mail` at this request version. */
   mails: (_version: number): boolean => true,
   hasMail: true,
@@ -43,7 +43,7 @@ const { command, query, effect, define } = appBuilder((): Shop => ({ orders: [],
 function release(changes: Parts = {}) {
   const parts = { ...FIRST, ...changes };
   const ring = command({ run: (shop) => ++shop.rings, nextTime: (_input, afterMs) => afterMs + parts.periodMs });
-  const mailed = command({ run: (shop) => ++shop.mailed });
+  const mailed = command({ run: (shop, _outcome: unknown) => ++shop.mailed });
   const mail = effect({ ...parts.mail, onResult: mailed });
   const place = command({
     input: parts.input,
@@ -60,8 +60,8 @@ function release(changes: Parts = {}) {
     },
   });
   const legacyLater = command({ run: (shop) => ++shop.legacy });
-  const legacyDone = command({ run: (shop) => ++shop.legacy });
-  const fax = effect({ run: () => undefined, onResult: legacyDone });
+  const legacyDone = command({ run: (shop, _outcome: unknown) => ++shop.legacy });
+  const fax = effect({ run: (_input: undefined) => undefined, onResult: legacyDone });
   const legacy = command({
     run(shop, afterMs: number, { emit, schedule }) {
       shop.legacy += shop.orders.length;
