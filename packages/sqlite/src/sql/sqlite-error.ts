@@ -4,6 +4,7 @@
  */
 
 import type { DatabaseSync } from 'node:sqlite';
+import { ConsensusError } from 'zlayer-consensus';
 import { isError } from 'zlayer-consensus/toolkit';
 import { DESCRIPTOR_SHORTAGE, relieveShortage } from './descriptor-shortage.ts';
 import { primaryCodeOf } from './result-codes.ts';
@@ -84,6 +85,22 @@ function describeFullDisk(): string {
     return advice;
   }
   return `${advice} and in the temporary folder ${folder}. To use a larger one, start the process with SQLITE_TMPDIR`;
+}
+
+/** Puts the name of the input that has failed before the message of `error`, which keeps its class and its `code`. */
+export function withInputName(name: string, error: unknown): unknown {
+  // An error of the cluster is not about the input, and may be shared by several callers.
+  if (isError(error) && !ConsensusError.is(error)) {
+    const { message, stack = '' } = error;
+    const named = `${name}: ${message}`;
+    Reflect.set(error, 'message', named);
+    Reflect.set(
+      error,
+      'stack',
+      stack.replace(`: ${message}`, () => `: ${named}`),
+    );
+  }
+  return error;
 }
 
 /**
