@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, truncateSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
@@ -41,6 +41,30 @@ describe('a backup', () => {
     mkdirSync(directory);
     await assert.rejects(database.backup(directory), { code: 'EISDIR' });
     assert.deepEqual(readdirSync(dirname(path)).sort(), ['db', 'directory']);
+  });
+
+  test('is refused beside the journal or WAL of a deleted database, which would destroy it', async (t) => {
+    const database = await openAlone(t);
+    const path = newPath(t);
+    for (const side of [`${path}-journal`, `${path}-wal`]) {
+      writeFileSync(side, 'of an earlier database');
+      await assert.rejects(database.backup(path), { message: new RegExp(`${side} belongs to an earlier file`) });
+      assert.equal(existsSync(path), false);
+      rmSync(side);
+    }
+    await database.backup(path);
+  });
+
+  test('replaces a database with an unused journal, but not during its transaction', async (t) => {
+    const database = await openAlone(t);
+    const path = newPath(t);
+    const other = new DatabaseSync(path);
+    other.exec('PRAGMA journal_mode = persist; CREATE TABLE old (a); BEGIN; INSERT INTO old VALUES (1)');
+    await assert.rejects(database.backup(path), { code: 'LOCKED' });
+    other.exec('COMMIT');
+    other.close();
+    await database.backup(path);
+    assert.equal(checkIntegrity(path), 'ok');
   });
 
   test('replaces a corrupt or non-database file together with its WAL', async (t) => {

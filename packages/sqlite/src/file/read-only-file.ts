@@ -3,6 +3,7 @@ import { realpathSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { fileExists } from 'zlayer-consensus/toolkit';
+import { withInputName } from '../sql/sqlite-error.ts';
 import { connect, type UserCode } from '../sql/user-code.ts';
 import { BUSY_TIMEOUT_MS } from './replica-file.ts';
 
@@ -40,7 +41,7 @@ export function openReadOnlyFile(path: string, code: UserCode = {}): ReadOnlyFil
     // With one of these files, another process may be writing, or has crashed while it was.
     const hasSideFile = ['-shm', '-journal'].some((suffix) => fileExists(realPath + suffix));
     if (!CANNOT_CREATE.includes(errcode) || hasSideFile) {
-      throw error;
+      throw withInputName(`cannot read ${path}`, error);
     }
     return openWithoutLocks(realPath, code);
   }
