@@ -1,9 +1,10 @@
 /** The commands that read a continuous backup. */
 import type { S3Client } from '@aws-sdk/client-s3';
-import { type Command, InvalidArgumentError } from 'commander';
+import type { Command } from 'commander';
 import { type BackupPoint, listBackups, type RecoveryProgress, recoverDatabase } from '../backup/recover.ts';
 import type { BackupStore } from '../backup/store.ts';
 import { nowMs } from '../sql/system/pause.ts';
+import { parseEndpoint, parseName, parsePath, parsePosition, parseStore, parseTime } from './arguments.ts';
 
 interface StoreOptions {
   readonly endpoint?: string | undefined;
@@ -20,15 +21,13 @@ const STORE_HELP = 'a directory, or s3://BUCKET/PREFIX';
 const ENDPOINT_HELP = "the URL of an S3-compatible store other than Amazon's";
 const METADATA_DISABLED = 'AWS_EC2_METADATA_DISABLED';
 const PROGRESS_INTERVAL_MS = 1000;
-/** Matches an ISO 8601 time. The time zone is required, because an operator can easily assume the wrong local zone. */
-const TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:\d\d)$/;
 
 export function addBackupCommands(program: Command, print: (line: string) => void): void {
   program
     .command('history')
     .description('list the periods that can be restored from a continuous backup')
-    .argument('<store>', STORE_HELP)
-    .option('--endpoint <url>', ENDPOINT_HELP)
+    .argument('<store>', STORE_HELP, parseStore)
+    .option('--endpoint <url>', ENDPOINT_HELP, parseEndpoint)
     .action(async (location: string, options: StoreOptions) => {
       const ranges = await withStore(location, options, listBackups);
       if (ranges.length === 0) {
@@ -41,12 +40,12 @@ export function addBackupCommands(program: Command, print: (line: string) => voi
   program
     .command('recover')
     .description('write the database as of a time or position from a continuous backup to a new file')
-    .argument('<store>', STORE_HELP)
-    .requiredOption('--to <file>', 'the file to create')
+    .argument('<store>', STORE_HELP, parseStore)
+    .requiredOption('--to <file>', 'the file to create', parsePath)
     .option('--time <time>', 'such as 2026-03-01T09:30:00Z (default: the end of the backup)', parseTime)
     .option('--position <n>', 'a value of database.position', parsePosition)
-    .option('--cluster-id <id>', 'the cluster to restore, if several have written to the store')
-    .option('--endpoint <url>', ENDPOINT_HELP)
+    .option('--cluster-id <id>', 'the cluster to restore, if several have written to the store', parseName)
+    .option('--endpoint <url>', ENDPOINT_HELP, parseEndpoint)
     .action(async (location: string, flags: RecoverFlags) => {
       const { to, time, position, clusterId } = flags;
       const options = { to, time, position, clusterId, onProgress: progressPrinter(print) };
@@ -121,25 +120,6 @@ function progressPrinter(print: (line: string) => void): (progress: RecoveryProg
       print(`${step}: ${done} of ${total} objects`);
     }
   };
-}
-
-function parseTime(text: string): Date {
-  const time = new Date(text);
-  const day = TIME.exec(text)?.[1];
-  const isWellFormed = day !== undefined && !Number.isNaN(time.getTime());
-  // Also check that the day exists, because `Date` would turn February 30 into a day in March.
-  const isValid = isWellFormed && new Date(day).toISOString().startsWith(day);
-  if (!isValid) {
-    throw new InvalidArgumentError('Expected a time with its zone, such as 2026-03-01T09:30:00Z.');
-  }
-  return time;
-}
-
-function parsePosition(text: string): number {
-  if (!/^\d+$/.test(text)) {
-    throw new InvalidArgumentError('Expected a non-negative integer.');
-  }
-  return Number(text);
 }
 
 function describe({ time, position }: BackupPoint): string {

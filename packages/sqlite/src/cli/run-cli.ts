@@ -2,10 +2,11 @@
 
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { Command, CommanderError, InvalidArgumentError } from 'commander';
+import { Command, CommanderError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
-import { escapeControls, isError } from 'zlayer-consensus/toolkit';
+import { escapeControls, isError, splitList } from 'zlayer-consensus/toolkit';
 import { isCorruption } from '../sql/errors.ts';
+import { parsePath, parsePositive } from './arguments.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { backupFile, restoreFile } from './offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from './offline/inspect-file.ts';
@@ -55,7 +56,7 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
     // The value of an unknown option, such as `--token=VALUE`, may be a secret.
     .configureOutput({ outputError: (text, write) => write(text.replace(/(unknown option '[^=]*)=.*/s, "$1'")) })
     .exitOverride();
-  addServeCommand(program, print);
+  addServeCommand(program, print, printError);
   program
     .command('verify <databases...>')
     .description('check integrity, and print the state ID and a checksum of all pages')
@@ -67,7 +68,7 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
   program
     .command('backup <database>')
     .description('copy a database to a new file')
-    .requiredOption('--to <file>', 'the file to create')
+    .requiredOption('--to <file>', 'the file to create', parsePath)
     .action(async (path: string, { to }: { to: string }) => {
       await backupFile(fileOf(path), to);
       print(`backed up ${path} to ${to}`);
@@ -75,8 +76,8 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
   program
     .command('restore <file>')
     .description('initialize a new cluster from any SQLite database; run it on every node before starting the first')
-    .requiredOption('--to <directory>', 'the empty data directory of a node')
-    .option('--bump-index <n>', 'continue positions after this one (default: the time in microseconds)', parsePosition)
+    .requiredOption('--to <directory>', 'the empty data directory of a node', parsePath)
+    .option('--bump-index <n>', 'continue positions after this one (default: the time in microseconds)', parsePositive)
     .action(async (path: string, { to, bumpIndex }: { to: string; bumpIndex?: number }) => {
       await restoreFile(path, to, bumpIndex);
       print(`restored ${path} to ${to}`);
@@ -88,17 +89,10 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
     .option('--token-file <file>', 'a file with a token on its first line')
     .option('--json', 'print the rows of each statement as one line of JSON')
     .action(async (urls: string, script: string | undefined, options: Pick<ShellOptions, 'tokenFile' | 'json'>) => {
-      const hasSucceeded = await runShell({ ...options, urls: urls.split(','), script, print });
+      const hasSucceeded = await runShell({ ...options, urls: splitList('the list of URLs', urls), script, print });
       setExitCode(hasSucceeded ? EXIT_CODES.ok : EXIT_CODES.failed);
     });
   return program;
-}
-
-function parsePosition(value: string): number {
-  if (!/^[1-9]\d*$/.test(value)) {
-    throw new InvalidArgumentError('It must be a positive integer.');
-  }
-  return Number(value);
 }
 
 function verify(inspections: readonly Inspection[], print: Print): ExitCode {

@@ -49,6 +49,7 @@ test('a script is split in the same way wherever its chunks end', () => {
     `SELECT 'a;'';', ";", \`;\`, [;], $a(;;), $b::c(;) /* ;*;/ */, 1 -- ;;\n - 1;`,
     'CREATE TEMP TRIGGER "t;" AFTER INSERT ON a BEGIN SELECT 1; SELECT \'; END;\'; /*;*/ END /*;*/;',
     "';';",
+    "SELECT a\n.b, '\n.quit\n' /*\n.quit\n*/;",
   ];
   const script = `/*;*/;${statements.join(' --;\n')} ; SELECT ';`;
   for (let size = 1; size <= script.length; size += 1) {
@@ -58,10 +59,21 @@ test('a script is split in the same way wherever its chunks end', () => {
   }
 });
 
+test('a command of the shell ends with its line, wherever the chunks end', () => {
+  const trigger = 'CREATE TRIGGER t AFTER INSERT ON a BEGIN\nSELECT 1;\nEND;';
+  const script = `\ufeff.schema it's\n${trigger} .tables;\n/*\n.quit\n*/ .help\r\nSELECT 1`;
+  for (let size = 1; size <= script.length; size += 1) {
+    const splitter = new ScriptSplitter();
+    const items = (script.match(new RegExp(`[^]{1,${size}}`, 'g')) ?? []).flatMap((chunk) => splitter.push(chunk));
+    assert.deepEqual([...items, splitter.rest()], [".schema it's", trigger, '.tables', '.help\r', 'SELECT 1']);
+  }
+});
+
 test('a long statement is scanned once, however many chunks it has', (t) => {
   const { mock } = t.mock.method(String.prototype, 'matchAll');
   for (const [start, chunk, end] of [
     ['INSERT INTO a VALUES ', "('a;b'), ", '(1);'],
+    ['SELECT 1', '\n+\n.5', ';'],
     ["SELECT '", 'a string; ', "';"],
     ['SELECT /*', 'a comment; ', '*/ 1;'],
     ['CREATE TRIGGER t AFTER INSERT ON a BEGIN ', 'SELECT 1; ', 'END;'],
