@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
@@ -65,6 +65,7 @@ test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { ski
   const cluster = await startCluster(t, { ids: [1, 2, 3], ports: REAL_TIME });
   await writeMany(cluster.node(1), 7);
   const targets: string[] = [];
+  const servers: Server[] = [];
   for (const id of [1, 2, 3]) {
     const server = createServer(
       operationsService(cluster.node(id), {
@@ -73,6 +74,7 @@ test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { ski
       }),
     );
     t.after(() => closeServer(server));
+    servers.push(server);
     targets.push(await listen(server));
   }
   const ask = await startPrometheus(t, targets, 'the-monitor-secret');
@@ -86,7 +88,17 @@ test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { ski
     const rules = groups.flatMap((group) => group.rules);
     return rules.length > 5 && rules.every(({ health }) => health === 'ok');
   });
+  for (const { targets: queries } of JSON.parse(readRepositoryFile('examples/monitoring/dashboard.json')).panels) {
+    for (const { expr } of queries) {
+      const query = expr.replaceAll('$job', 'orders').replaceAll('$namespace', '').replaceAll('$cluster', 'test');
+      const needsValue = /_(ready|role|watches){/.test(query);
+      const question = `query?query=${encodeURIComponent(query.replaceAll('$__rate_interval', '1m'))}`;
+      await ask(question, ({ result = [] }) => result.length > 0 || !needsValue);
+    }
+  }
   await ask('query?query=count(ALERTS)%20or%20vector(0)', isValue('0'));
   await cluster.stop(3);
   await ask('query?query=count(ALERTS{alertname="ConsensusQuorumAtRisk",alertstate="pending"})', isValue('1'));
+  await Promise.all(servers.map((server) => closeServer(server)));
+  await ask('query?query=count(ALERTS{alertname="ConsensusAllNodesDown",job="orders"})', isValue('1'));
 });
