@@ -32,7 +32,7 @@ export async function buildPage(): Promise<string> {
   // Nothing else may run in the page, and it talks to its own node only.
   const policy = `default-src 'none'; script-src 'sha256-${hash}'; style-src 'unsafe-inline'; connect-src 'self'`;
   const page = [
-    '<!doctype html><html lang="en"><meta charset="utf-8"><title>Cluster</title>',
+    '<!doctype html><html lang="en"><meta charset="utf-8"><title>Cluster dashboard</title>',
     '<meta name="viewport" content="width=device-width"><meta name="color-scheme" content="light dark">',
     `<meta http-equiv="Content-Security-Policy" content="${policy}">`,
     `<style>${style}</style><body><div id="app"></div><script>${script}</script></body></html>`,

@@ -1,46 +1,43 @@
 /** The changes that an administrator can make, and the dialog that confirms them. */
 import { useEffect, useRef } from 'preact/hooks';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
-import { plural } from './format.ts';
+import { describeRemoval } from './removal.ts';
 import { stateOf } from './summary.ts';
 
 export interface Action {
   readonly title: string;
   readonly consequence: string;
   readonly button: string;
-  /** True if the action cannot be undone. */
+  /** True if the action takes something away from the cluster. */
   readonly isDestructive?: true;
   readonly method: string;
   readonly request: object;
 }
 
 export function actionsOf(member: MemberStatus, status: ClusterStatus): readonly Action[] {
-  const { id, address, role } = member;
+  const { id, role } = member;
   if (id === status.leader?.id) {
     return [];
   }
-  const voters = status.members.filter((each) => each.role !== 'learner' && each.id !== id).length;
-  const majority = Math.floor(voters / 2) + 1;
-  const mayFail = voters - majority;
   const remove: Action = {
     title: `Remove node ${id}`,
-    consequence:
-      `The node stops receiving data. That leaves ${plural(voters, 'voter')}, of which ${mayFail || 'none'} may fail. ` +
-      'Stop its process afterwards. This cannot be undone: to rejoin, the node needs an empty directory.',
+    consequence: describeRemoval(member, status),
     button: 'Remove',
     isDestructive: true,
     method: 'removeMember',
     request: { id },
   };
+  // A host must be drained of its replicas first, which `groups remove` does.
+  const removals = status.isCatalogue ? [] : [remove];
   if (!['healthy', 'warning', 'lagging'].includes(stateOf(member).name)) {
-    return [remove];
+    return removals;
   }
   const promote: Action = {
     title: `Promote node ${id} to voter`,
     consequence: 'The node then counts towards the quorum, so writes may wait for it.',
     button: 'Promote',
-    method: 'addVoter',
-    request: { id, address },
+    method: 'promoteLearner',
+    request: { id },
   };
   const transfer: Action = {
     title: `Transfer leadership to node ${id}`,
@@ -49,7 +46,7 @@ export function actionsOf(member: MemberStatus, status: ClusterStatus): readonly
     method: 'transferLeadership',
     request: { id },
   };
-  return [role === 'learner' ? promote : transfer, remove];
+  return [role === 'learner' ? promote : transfer, ...removals];
 }
 
 /**

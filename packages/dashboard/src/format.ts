@@ -9,6 +9,20 @@ export function plural(count: number, one: string, many: string = `${one}s`): st
   return `${formatCount(count)} ${count === 1 ? one : many}`;
 }
 
+/** Returns `node 1`, `nodes 1, 2 and 3` and so on. */
+export function nameIds(noun: string, ids: readonly number[]): string {
+  return ids.length === 1 ? `${noun} ${ids[0]}` : `${noun}s ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)}`;
+}
+
+export function formatRate(rate: number): string {
+  return rate < 10 ? rate.toLocaleString('en', { maximumSignificantDigits: 2 }) : formatCount(Math.round(rate));
+}
+
+/** Formats a short time. The unit is always ms, so that the times in a column can be compared at a glance. */
+export function formatMs(ms: number): string {
+  return `${ms < 10 ? ms.toFixed(ms < 1 ? 3 : 1) : formatCount(Math.round(ms))} ms`;
+}
+
 const BYTE_UNITS = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
 
 export function formatBytes(bytes: number): string {

@@ -29,16 +29,27 @@ function App() {
     void follow(token, leaving.signal, setConnection);
     return () => leaving.abort();
   }, [session]);
-  if (connection.type === 'rejected') {
-    return <TokenForm problem={connection.problem} onToken={(next) => setSession({ token: next })} />;
-  }
-  if (connection.type === 'connecting' || connection.watched === null) {
-    return <p class="wait">{connection.type === 'connecting' ? 'Connecting …' : 'This node is not responding.'}</p>;
-  }
   const signOut = (): void => {
     setConnection({ type: 'connecting' });
     setSession({ token: null });
   };
+  // The browser may keep a page that the user leaves in memory, and resume it on Back. See `loadToken`.
+  useEffect(() => addEventListener('pagehide', ({ persisted }) => persisted && signOut()), []);
+  if (connection.type === 'rejected') {
+    return <TokenForm problem={connection.problem} onToken={(next) => setSession({ token: next })} />;
+  }
+  if (connection.type === 'connecting' || connection.watched === null) {
+    return (
+      <div class="wait">
+        <p>{connection.type === 'connecting' ? 'Connecting …' : 'This node is not responding.'}</p>
+        {connection.type === 'silent' && token !== null && (
+          <button type="button" onClick={signOut}>
+            Sign out
+          </button>
+        )}
+      </div>
+    );
+  }
   const silentMs = connection.type === 'silent' ? connection.silentMs : null;
   return <ClusterPage watched={connection.watched} silentMs={silentMs} token={token} onSignOut={signOut} />;
 }
@@ -50,7 +61,7 @@ async function follow(token: string | null, signal: AbortSignal, set: (connectio
     try {
       let isFirst = true;
       for await (const update of liveUpdates(token, signal)) {
-        watched = accumulate(isFirst ? null : watched, update);
+        watched = accumulate(watched, update, isFirst);
         receivedMs = performance.now();
         isFirst = false;
         set({ type: 'answering', watched });

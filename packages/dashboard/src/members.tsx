@@ -1,8 +1,10 @@
 /** The table of members, with their status and the available actions. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
 import { type Action, actionsOf, Confirmation, snapshotAction } from './actions.tsx';
 import { formatBytes, formatCount, formatDuration, plural } from './format.ts';
+import { Address, Prose, Reason } from './prose.tsx';
+import { describeUnreachable } from './removal.ts';
 import { stateOf } from './summary.ts';
 import { TableHead } from './table-head.tsx';
 import { act } from './updates.ts';
@@ -18,15 +20,40 @@ interface MembersProps {
 
 const COLUMNS = ['Node', 'State', 'To receive', 'Snapshot', 'Disk', 'Version'];
 
+/** How long the page shows that an action has succeeded. A failure stays until it is dismissed. */
+const DONE_MS = 10_000;
+
+interface Outcome {
+  readonly stage: 'running' | 'done' | 'failed';
+  readonly text: string;
+}
+
+function useOutcome(token: string | null) {
+  const [outcome, setOutcome] = useState<Outcome | null>(null);
+  const dismiss = (): void => setOutcome(null);
+  useEffect(() => {
+    const timer = outcome?.stage === 'done' ? setTimeout(dismiss, DONE_MS) : undefined;
+    return () => clearTimeout(timer);
+  }, [outcome]);
+  const run = async ({ title, method, request }: Action): Promise<void> => {
+    setOutcome({ stage: 'running', text: `${title} …` });
+    const problem = await act(token, method, request);
+    const done: Outcome = { stage: 'done', text: `Done: ${title.toLowerCase()}` };
+    setOutcome(problem === null ? done : { stage: 'failed', text: `${title}: ${problem}` });
+  };
+  return { outcome, run, dismiss };
+}
+
+/** Returns the action with the consequence that it has now, because members may fail while its dialog is open. */
+function refreshed(action: Action, status: ClusterStatus): Action {
+  return (
+    status.members.flatMap((member) => actionsOf(member, status)).find(({ title }) => title === action.title) ?? action
+  );
+}
+
 export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersProps) {
   const [asked, setAsked] = useState<Action | null>(null);
-  const [outcome, setOutcome] = useState<{ readonly text: string; readonly hasFailed: boolean } | null>(null);
-  const run = async ({ title, method, request }: Action): Promise<void> => {
-    setOutcome({ text: `${title} …`, hasFailed: false });
-    const problem = await act(token, method, request);
-    const text = problem === null ? `Done: ${title.toLowerCase()}` : `${title}: ${problem}`;
-    setOutcome({ text, hasFailed: problem !== null });
-  };
+  const { outcome, run, dismiss } = useOutcome(token);
   const onClose = (isConfirmed: boolean): void => {
     setAsked(null);
     if (isConfirmed && asked !== null) {
@@ -44,9 +71,16 @@ export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersP
           </button>
         )}
       </div>
-      <p role="status" class={outcome?.hasFailed ? 'bad' : 'quiet'}>
-        {outcome?.text}
-      </p>
+      <div class="bar outcome">
+        <p role="status" class={outcome?.stage === 'failed' ? 'bad' : 'quiet'}>
+          {outcome !== null && <Prose text={outcome.text} />}
+        </p>
+        {outcome?.stage === 'failed' && (
+          <button type="button" onClick={dismiss}>
+            Dismiss
+          </button>
+        )}
+      </div>
       <div class="scroll">
         <table class="members">
           <TableHead
@@ -62,7 +96,7 @@ export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersP
           ))}
         </table>
       </div>
-      {asked !== null && <Confirmation action={asked} onClose={onClose} />}
+      {asked !== null && <Confirmation action={refreshed(asked, status)} onClose={onClose} />}
     </section>
   );
 }
@@ -77,13 +111,16 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
   const { id, address, role, contactAgeMs, details, snapshotProgress } = member;
   const { name, level, label } = stateOf(member);
   const isLeader = id === status.leader?.id;
-  const reasons = name === 'unreachable' ? [unreachableReason(member, status)] : (details?.reasons ?? []);
+  const reasons =
+    name === 'unreachable'
+      ? [{ code: 'UNREACHABLE', message: describeUnreachable(member, status) }]
+      : (details?.reasons ?? []);
   return (
     <tbody>
       <tr>
         <th scope="row">
           Node {id} <span class={isLeader ? 'role leader' : 'role'}>{isLeader ? 'leader' : role}</span>
-          <a href={`//${address}${location.pathname}`}>{address}</a>
+          <Address address={address} />
         </th>
         <td class="state">
           <span class={`pill ${isCurrent ? level : 'unknown'}`}>
@@ -125,20 +162,6 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
   );
 }
 
-/** Returns the cause and the remedy for a member that cannot report a reason itself. */
-function unreachableReason({ id, connectionError }: MemberStatus, { faultTolerance }: ClusterStatus) {
-  const cause = connectionError ?? `node ${id} does not respond, although no connection has failed`;
-  // Removing a member needs a quorum. Without one, the summary has the advice.
-  const hasQuorum = faultTolerance !== null && faultTolerance >= 0;
-  const replacement = hasQuorum
-    ? ` If its data is lost, replace it, beginning with \`zlayer-consensus remove --id ${id}\`.`
-    : '';
-  return {
-    code: 'UNREACHABLE',
-    message: `${cause}. Start its process, or read its log if it is running.${replacement}`,
-  };
-}
-
 /** Returns the value and the note of the column "To receive". */
 function toReceive({ lag, contactAgeMs, details, snapshotProgress }: MemberStatus): readonly (string | null)[] {
   if (snapshotProgress) {
@@ -173,14 +196,4 @@ function Facts({ member }: Pick<MemberProps, 'member'>) {
       {note && <small>{note}</small>}
     </td>
   ));
-}
-
-export function Reason({ code, message }: { readonly code: string; readonly message: string }) {
-  // Every second part is between backticks.
-  const parts = message.split('`').map((part, at) => (at % 2 === 0 ? part : <kbd key={at}>{part}</kbd>));
-  return (
-    <p class="reason">
-      <code>{code}</code> {parts}
-    </p>
-  );
 }

@@ -1,6 +1,6 @@
 /** Judges the health of each member and of the cluster. */
 import type { AppStatus, ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
-import { formatCount, formatDuration, plural } from './format.ts';
+import { formatCount, formatDuration, nameIds, plural } from './format.ts';
 
 export type Level = 'good' | 'risk' | 'bad' | 'unknown';
 
@@ -8,6 +8,13 @@ export interface Summary {
   readonly level: Level;
   readonly title: string;
   readonly advice: string;
+}
+
+const SERIOUSNESS: readonly Level[] = ['good', 'unknown', 'risk', 'bad'];
+
+/** Returns the more serious summary, or `a` if both are equally serious. */
+export function moreSerious(a: Summary, b: Summary): Summary {
+  return SERIOUSNESS.indexOf(b.level) > SERIOUSNESS.indexOf(a.level) ? b : a;
 }
 
 const STATES = {
@@ -74,7 +81,7 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
     return {
       level: 'bad',
       title: `Node ${nodeId} ${state === 'shutdown' ? 'stopped' : 'is not responding'}`,
-      advice: 'For the status of the cluster, open another node from the list below.',
+      advice: 'For the status of the cluster, open the dashboard of another node.',
     };
   }
   if (leader !== null && leaderError === null) {
@@ -85,7 +92,7 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
   }
   const noLeader = health.reasons.find(({ code }) => code === 'NO_LEADER')?.message;
   if (noLeader !== undefined && isCutOff({ status, leader, leaderError })) {
-    const sentence = noLeader.replace(/^node/, 'Node').replaceAll('`', '');
+    const sentence = noLeader.replace(/^node/, 'Node');
     return { level: 'bad', title: 'No leader', advice: `Writes wait. ${sentence}.` };
   }
   if (status.leader === null || noLeader !== undefined) {
@@ -104,9 +111,10 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
  */
 const OVERDUE_MS = 10_000;
 
-/** Returns how late the earliest timer is, or `null` if it is on time. */
-export function overdueMs({ nextTimerMs }: AppStatus, nowMs: number): number | null {
-  return nextTimerMs !== null && nowMs - nextTimerMs > OVERDUE_MS ? nowMs - nextTimerMs : null;
+/** Returns how late the earliest timer is, or `null` if it is on time or may be waiting for its `graceMs`. */
+export function overdueMs({ nextTimerMs, nextTimerHasGrace }: AppStatus, nowMs: number): number | null {
+  const lateMs = nextTimerMs === null || nextTimerHasGrace ? 0 : nowMs - nextTimerMs;
+  return lateMs > OVERDUE_MS ? lateMs : null;
 }
 
 function appFindings({ app, atMs }: ClusterStatus): readonly string[] {
@@ -149,7 +157,7 @@ function memberFindings(members: readonly MemberStatus[]): readonly string[] {
 }
 
 function nameNodes(ids: readonly number[]): string {
-  return ids.length > NAMED_MAX ? `${ids.length} nodes` : `Nodes ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)}`;
+  return ids.length > NAMED_MAX ? `${ids.length} nodes` : nameIds('Node', ids);
 }
 
 function summarizeCluster(status: ClusterStatus): Summary {

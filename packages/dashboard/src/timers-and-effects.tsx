@@ -1,6 +1,7 @@
 /** The pending timers of an application, and its effects by stage. */
 import type { AppStatus } from 'zlayer-consensus/operations';
 import { formatCount, formatDuration } from './format.ts';
+import { Prose } from './prose.tsx';
 import { overdueMs } from './summary.ts';
 import { TableHead } from './table-head.tsx';
 
@@ -11,9 +12,8 @@ interface TimersAndEffectsProps {
 }
 
 export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
-  const { pendingTimers, nextTimerMs, effects } = app;
+  const { pendingTimers, effects, failingTimer = null } = app;
   const lateMs = overdueMs(app, nowMs);
-  const next = nextTimerMs === null ? '–' : `in ${formatDuration(nextTimerMs - nowMs)}`;
   return (
     <div class="app">
       <section aria-labelledby="timers">
@@ -24,13 +24,49 @@ export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
             <dd>{formatCount(pendingTimers)}</dd>
           </div>
           <div>
-            <dt>Next</dt>
-            {lateMs === null ? <dd>{next}</dd> : <dd class="risk">{formatDuration(lateMs)} late</dd>}
+            <dt>{failingTimer === null ? 'Next' : 'Next attempt'}</dt>
+            {lateMs === null ? (
+              <dd>{describeNext(app, nowMs)}</dd>
+            ) : (
+              <dd class="risk">{formatDuration(lateMs)} late</dd>
+            )}
           </div>
         </dl>
+        {failingTimer !== null && (
+          <p class="reason">
+            <span class="risk">
+              The timer{' '}
+              <strong>
+                <bdi>{failingTimer.key}</bdi>
+              </strong>{' '}
+              cannot fire.
+            </span>{' '}
+            <Prose text="For its error, run `zlayer-consensus timers list`" />
+          </p>
+        )}
+        {failingTimer === null && lateMs !== null && (
+          <Hint text="To see the timers, run `zlayer-consensus timers list`" />
+        )}
       </section>
       <Effects effects={effects} />
     </div>
+  );
+}
+
+function describeNext({ nextTimerMs, nextTimerHasGrace }: AppStatus, nowMs: number): string {
+  if (nextTimerMs === null) {
+    return '–';
+  }
+  return nextTimerHasGrace && nextTimerMs < nowMs
+    ? 'after its grace period'
+    : `in ${formatDuration(nextTimerMs - nowMs)}`;
+}
+
+function Hint({ text }: { readonly text: string }) {
+  return (
+    <p class="reason">
+      <Prose text={text} />
+    </p>
   );
 }
 
@@ -56,8 +92,11 @@ function Effects({ effects }: Pick<AppStatus, 'effects'>) {
           ))}
         </table>
       )}
+      {effects.some(({ failing }) => failing > 0) && (
+        <Hint text="For the errors of failing effects, run `zlayer-consensus effects list`" />
+      )}
       {effects.some(({ dead }) => dead > 0) && (
-        <small>To retry or discard dead letters, run zlayer-consensus dead-letters.</small>
+        <Hint text="Dead letters wait to be retried or discarded. For their errors, run `zlayer-consensus dead-letters list`" />
       )}
     </section>
   );

@@ -1,11 +1,17 @@
-/** Asks for the token, and keeps it until the tab is closed. */
+/** Asks for the token, and keeps it until the user leaves the page. */
 
 /** The storage key of the token. It includes the path, because several nodes may be mounted on one origin. */
 const KEY = `zlayer-consensus token ${location.pathname}`;
 
+/**
+ * Returns the token if the page was reloaded. Each node has its own origin, so a sign-out on another node cannot delete
+ * this node's token, and the button Back would otherwise sign the user in again.
+ */
 export function loadToken(): string | null {
+  // Safe: the entries of this type have this class.
+  const [navigation] = performance.getEntriesByType('navigation') as PerformanceNavigationTiming[];
   try {
-    return sessionStorage.getItem(KEY);
+    return navigation?.type === 'reload' ? sessionStorage.getItem(KEY) : null;
   } catch {
     // The browser blocks storage for this site.
     return null;
@@ -46,7 +52,7 @@ export function TokenForm({ problem, onToken }: TokenFormProps) {
       <button type="submit" class="primary">
         Show
       </button>
-      <p class="quiet">The token is kept until you close this tab or sign out.</p>
+      <p class="quiet">The token is kept until you leave this page or sign out.</p>
     </form>
   );
 }

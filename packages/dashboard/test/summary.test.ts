@@ -1,69 +1,25 @@
 /** The verdict of the dashboard, and how it accumulates updates. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
+import type { StatusUpdate } from 'zlayer-consensus/operations';
 import { summarize } from '../src/summary.ts';
 import { accumulate, type Watched } from '../src/watched.ts';
-
-type Member = Partial<MemberStatus> & { readonly code?: string };
-
-function memberOf({ code, ...given }: Member, index: number): MemberStatus {
-  return {
-    id: index + 1,
-    address: `n${index + 1}:1`,
-    role: 'voter',
-    lag: 0,
-    contactAgeMs: 0,
-    isReachable: true,
-    isRecovering: false,
-    isDrained: false,
-    canStop: true,
-    health: 'healthy',
-    isReceivingSnapshot: false,
-    snapshotProgress: null,
-    connectionError: null,
-    verdict: 'trusted',
-    details: {
-      libraryVersion: '1.0.0',
-      maxRequestVersion: 1,
-      reasons: code === undefined ? [] : [{ code, message: '' }],
-      appliedIndex: 9,
-      snapshotIndex: 0,
-      freeDiskBytes: null,
-      usedDiskBytes: null,
-    },
-    ...given,
-  };
-}
-
-/** An update of node 2, whose leader is node 1. `given` overrides the leader's status. */
-function updateOf(members: readonly Member[], given: Partial<ClusterStatus> = {}): StatusUpdate {
-  const common = {
-    leader: { id: 1, address: 'n1:1' },
-    term: 1,
-    atMs: 100_000,
-    app: null,
-    health: { ready: true, reasons: [] },
-  };
-  const statusOf = (fields: object): ClusterStatus => ({ ...common, ...fields }) as unknown as ClusterStatus;
-  const status = statusOf({ nodeId: 1, state: 'leader', faultTolerance: 1, members: members.map(memberOf), ...given });
-  return {
-    status: statusOf({ nodeId: 2, state: 'follower', faultTolerance: null, members: [] }),
-    history: [],
-    samples: [],
-    leader: { status, history: [], samples: [], ageMs: 0 },
-    leaderError: null,
-    mayAct: false,
-  };
-}
+import { type Member, updateOf } from './updates.ts';
 
 const HEALTHY = updateOf([{}, {}, {}]);
 const DEAD: Member = { health: 'unreachable', details: null };
 const STALLED = { ready: false, reasons: [{ code: 'LOG_STALLED', message: '' }] } as const;
 
-const withApp = (nextTimerMs: number, failing: number, dead: number): StatusUpdate =>
+const withApp = (nextTimerMs: number, failing: number, dead: number, nextTimerHasGrace = false): StatusUpdate =>
   updateOf([{}, {}, {}], {
-    app: { pendingTimers: 1, nextTimerMs, nextEffectMs: null, effects: [{ name: 'mail', pending: 5, failing, dead }] },
+    app: {
+      pendingTimers: 1,
+      nextTimerMs,
+      nextTimerHasGrace,
+      failingTimer: null,
+      nextEffectMs: null,
+      effects: [{ name: 'mail', pending: 5, failing, dead }],
+    },
   });
 
 const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
@@ -90,6 +46,7 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a stalled log', updateOf([{}, {}, {}], { health: STALLED }), /^bad Writes are stalled/],
   ['pending timers and effects', withApp(99_000, 0, 0), /^good Healthy/],
   ['a late timer', withApp(70_000, 0, 0), /^risk Needs attention: A timer is 30 s late\./],
+  ['a timer in its grace period', withApp(70_000, 0, 0, true), /^good Healthy/],
   ['failing effects', withApp(99_000, 2, 1), /^risk Needs attention: Effects: 2 failing, 1 dead\./],
   ['an outdated view', { ...HEALTHY, leaderError: 'timed out' }, /^risk The leader is not responding: .*timed out$/],
   ['a lost leader', { ...HEALTHY, status: { ...HEALTHY.status, leader: null }, leaderError: '' }, /^bad No leader/],

@@ -1,0 +1,81 @@
+/** The commands of an application with their rates, failures and times, and the numbers of watches and keys. */
+import type { ClusterStatus } from 'zlayer-consensus/operations';
+import { type CommandRow, type Interval, rowsOf, slownessOf, WINDOW_MS } from './command-rates.ts';
+import { formatCount, formatDuration, formatMs, formatRate, plural } from './format.ts';
+import { TableHead } from './table-head.tsx';
+
+const COLUMNS = ['Command', 'Recent mean', 'Per second', 'Calls', 'Rejected', 'Failed', 'Mean', 'Longest'];
+
+interface CommandsProps {
+  /** The status of the node that serves this page. */
+  readonly status: ClusterStatus;
+  readonly intervals: readonly Interval[];
+  readonly isCurrent: boolean;
+}
+
+export function Commands({ status: { usage, nodeId, isCatalogue }, intervals, isCurrent }: CommandsProps) {
+  if (usage === undefined || usage.commands.length === 0) {
+    return null;
+  }
+  const { commands, watchCount, keyCount } = usage;
+  const rows = rowsOf(commands, isCurrent ? intervals : []);
+  const slowestMs = Math.max(...rows.map((row) => slownessOf(row) ?? 0));
+  const node = `${isCatalogue ? 'host' : 'node'} ${nodeId}`;
+  return (
+    <section aria-labelledby="commands">
+      <div class="bar wraps">
+        <h2 id="commands">{isCatalogue ? `Commands in the replicas of ${node}` : 'Commands'}</h2>
+        <p class="quiet">
+          {plural(watchCount, 'watch', 'watches')} on {node}
+          {keyCount !== null && ` · ${plural(keyCount, 'idempotency key')}`}
+        </p>
+      </div>
+      <div class="scroll">
+        <table class="members commands">
+          <TableHead columns={COLUMNS} />
+          {rows.map((row) => (
+            <Command key={row.key} row={row} slowestMs={slowestMs} />
+          ))}
+        </table>
+      </div>
+      <small>
+        The slowest first. Recent means and rates cover the last {formatDuration(WINDOW_MS)}, and the rest the time
+        since {node} started.
+      </small>
+    </section>
+  );
+}
+
+function Command({ row, slowestMs }: { readonly row: CommandRow; readonly slowestMs: number }) {
+  const { name, kind, calls, callCount, perSecond, recentMeanMs, meanMs, maxMs } = row;
+  const count = (value: number, level = '') => ({ text: formatCount(value), level: value === 0 ? 'quiet' : level });
+  const figure = (value: number | null, format: (value: number) => string) =>
+    value === null ? { text: '–', level: 'quiet' } : { text: format(value), level: '' };
+  const cells = [
+    figure(recentMeanMs, formatMs),
+    figure(perSecond, formatRate),
+    count(callCount),
+    count(calls.rejected),
+    count(calls.failed, row.hasFailedRecently ? 'bad' : ''),
+    figure(meanMs, formatMs),
+    figure(meanMs === null ? null : maxMs, formatMs),
+  ];
+  const percent = slowestMs === 0 ? 0 : (100 * (slownessOf(row) ?? 0)) / slowestMs;
+  return (
+    <tbody>
+      <tr>
+        <th scope="row">
+          {name} {kind !== null && <span class="role">{kind}</span>}
+          <div class="track">
+            <div class="share" style={{ width: `${Math.round(percent)}%` }} />
+          </div>
+        </th>
+        {cells.map(({ text, level }, at) => (
+          <td key={at} data-label={COLUMNS[at + 1]} class={level}>
+            {text}
+          </td>
+        ))}
+      </tr>
+    </tbody>
+  );
+}

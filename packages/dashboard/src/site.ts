@@ -1,0 +1,55 @@
+/** Derives links and command lines from the way in which the browser has reached the node. */
+
+export interface Site {
+  /** The URL of this page. */
+  readonly page: Pick<URL, 'protocol' | 'host' | 'pathname'>;
+  /** The address at which peers reach the node that serves this page. */
+  readonly address: string;
+  /** True if that node uses TLS. */
+  readonly isTls: boolean;
+  readonly hasToken: boolean;
+}
+
+/** The page's path if the endpoints are where the command line expects them. */
+const USUAL_PATH = '/raft/ui';
+
+/** True unless the page came from a `clientAddress`, or through a proxy or a forwarded port. */
+function isAtPeerAddress({ page, address }: Site): boolean {
+  const hostOf = (host: string): string | null => {
+    const url = `${page.protocol}//${host}`;
+    return URL.canParse(url) ? new URL(url).host.replace(/^localhost(?=:|$)/, '127.0.0.1') : null;
+  };
+  return hostOf(page.host) === hostOf(address);
+}
+
+/**
+ * Returns the URL of another member's dashboard, or `null` if it is unknown. Members know only each other's peer
+ * addresses, which a browser that has come another way may be unable to use.
+ */
+export function linkTo(site: Site, address: string): string | null {
+  return isAtPeerAddress(site) ? `//${address}${site.page.pathname}` : null;
+}
+
+/** Returns the flags with which the command line reaches a member. `FILE` stands for the operator's files. */
+export function connectionFlags(site: Site, address: string = site.address): string {
+  const { page, isTls, hasToken } = site;
+  const usesPage = address === site.address && page.pathname === USUAL_PATH;
+  const peerUrl = `${isTls ? 'https' : 'http'}://${address}`;
+  const needsCertificate = isTls && (!usesPage || isAtPeerAddress(site));
+  const flags = [
+    `--url ${usesPage ? `${page.protocol}//${page.host}` : peerUrl}`,
+    isTls && '--ca FILE',
+    needsCertificate && '--cert FILE --key FILE',
+    hasToken && '--token-file FILE',
+  ];
+  return flags.filter((flag) => flag !== false).join(' ');
+}
+
+/** The commands that any member can serve, and that lack nothing but the flags of the connection. */
+const ANY_MEMBER =
+  /^zlayer-consensus (accept-clock-jump|groups abandon-restore|(groups )?(status|remove --id \d+)|(timers|effects|dead-letters) list)$/;
+
+/** Adds the flags of the connection to a command that a message advises. Other text is returned unchanged. */
+export function completeCommand(site: Site, command: string): string {
+  return ANY_MEMBER.test(command) ? `${command} ${connectionFlags(site)}` : command;
+}
