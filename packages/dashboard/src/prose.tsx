@@ -9,7 +9,14 @@ export const SiteContext = createContext<Site>({ page: location, address: '', is
 export function Prose({ text }: { readonly text: string }) {
   const site = useContext(SiteContext);
   const parts = text.split(/`([^`]+)`/);
-  return <>{parts.map((part, at) => (at % 2 === 0 ? part : <kbd key={at}>{completeCommand(site, part)}</kbd>))}</>;
+  return (
+    <>{parts.map((part, at) => (at % 2 === 0 ? part : <CommandLine key={at} text={completeCommand(site, part)} />))}</>
+  );
+}
+
+/** Shows a command. Each word is a box, so that a line does not break at the hyphens of a flag. */
+export function CommandLine({ text }: { readonly text: string }) {
+  return <kbd>{text.split(/( )/).map((word, at) => (word === ' ' ? word : <span key={at}>{word}</span>))}</kbd>;
 }
 
 export function Reason({ code, message }: { readonly code: string; readonly message: string }) {

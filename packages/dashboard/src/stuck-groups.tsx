@@ -2,7 +2,7 @@
 import { useContext } from 'preact/hooks';
 import type { HostStatus, StuckGroup } from 'zlayer-groups';
 import { plural } from './format.ts';
-import { SiteContext } from './prose.tsx';
+import { CommandLine, SiteContext } from './prose.tsx';
 import { connectionFlags } from './site.ts';
 
 const BLOCKED = {
@@ -51,7 +51,7 @@ function Stuck({ group, hosts }: Pick<StuckGroupsProps, 'hosts'> & { readonly gr
       <strong>
         {kind}/<bdi>{key}</bdi>
       </strong>
-      : {text}. <kbd>{`zlayer-consensus ${command} list ${name} ${flags}`}</kbd>
+      : {text}. <CommandLine text={`zlayer-consensus ${command} list ${name} ${flags}`} />
     </p>
   ));
 }

@@ -87,7 +87,7 @@ test('every node names a timer that cannot fire, also after a restart, until it 
   };
   const expected = (key: string): string[] =>
     Array(3).fill(
-      `TIMER_FAILS: the timer '${key}' of the command 'ring' cannot fire: no such zone; see zlayer-consensus timers list`,
+      `TIMER_FAILS: the timer '${key}' of the command 'ring' cannot fire: no such zone; see \`zlayer-consensus timers list\``,
     );
   const leader = await cluster.leader();
   await cluster.run(Promise.all([leader.commands.recur('a'), leader.commands.recur('b'), leader.commands.arm(100)]));
