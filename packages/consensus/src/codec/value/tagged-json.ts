@@ -14,7 +14,7 @@ const packedValues = new ValueCodec('value');
 /**
  * Converts a value. The fields of an object are sorted, because their order is ignored when states are compared. The
  * order of a `Map` or `Set` matters, and is kept.
- * @param enclosing The containers around `value`. A reference to one of them is shown as the number of levels up to it.
+ * @param enclosing - The containers around `value`. A reference to one of them is shown as the number of levels up to it.
  */
 export function toTaggedJson(value: unknown, enclosing: readonly object[] = []): JsonValue {
   if (typeof value !== 'object' || value === null) {

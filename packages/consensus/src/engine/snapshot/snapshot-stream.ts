@@ -91,7 +91,10 @@ function isAcknowledged(response: SnapshotResponse, { endOffset }: SentChunk): b
  * Regroups the bytes into chunks of `maxBytes`; only the last one may be smaller. The store's chunks may be small, and
  * a round trip for each would dominate the transfer time.
  */
-async function* rechunk(chunks: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array, void, void> {
+export async function* rechunk(
+  chunks: AsyncIterable<Uint8Array>,
+  maxBytes: number,
+): AsyncGenerator<Uint8Array, void, void> {
   let parts: Uint8Array[] = [];
   let bufferedBytes = 0;
   try {

@@ -130,7 +130,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
 }
 
 /** The file is synced after this many bytes, so that a log write on the same disk never waits behind gigabytes. */
-const SYNC_EVERY_BYTES: number = 32 * 1024 * 1024;
+export const SYNC_EVERY_BYTES: number = 32 * 1024 * 1024;
 
 export interface UnfinishedFileInfo {
   readonly path: string;
