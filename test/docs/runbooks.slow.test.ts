@@ -121,12 +121,12 @@ test('finds the one row that a bad release has changed', async (t) => {
   await node.commands.deposit('user-17').catch((error) => assert.equal(error.code, 'INDETERMINATE'));
   const reason = () => bad.health().reasons.find(({ code }) => code === 'STATE_DIVERGED');
   await until(() => reason() !== undefined && node.health().ready && bad.metrics().state !== 'leader');
-  assert.match(reason()?.message ?? '', /backup DIRECTORY --url URL --force.*inspect --state/);
+  assert.match(reason()?.message ?? '', /backup --url URL --force.*inspect --state/);
 
   const commands = commandsOf('docs/operations/state-divergence.md', 2, 'Looking at a fenced state');
   const ofFenced = commands[1] ?? '';
   assert.match(await run(ofFenced.replace(' --force', ''), 1), /node 3 is not ready: .*\(--force/);
-  assert.match(await run(ofFenced.replace('node-3', 'node-2'), 1), /belongs to node 2, but node 3 responds/);
+  assert.match(await run(`${ofFenced} /data/node-2`, 1), /belongs to node 2, but node 3 responds/);
   for (const command of commands.slice(0, -1)) {
     await run(command);
   }

@@ -2,9 +2,9 @@
 import { inspect } from 'node:util';
 import Table from 'cli-table3';
 import { Help } from 'commander';
-import { type LogId, type Membership, msgpackCodec, type NodeId } from 'zlayer-consensus';
+import { type JsonValue, type LogId, type Membership, msgpackCodec, type NodeId } from 'zlayer-consensus';
 import type { SnapshotProgress } from 'zlayer-consensus/operations';
-import { escapeControls } from 'zlayer-consensus/toolkit';
+import { escapeControls, toTaggedJson } from 'zlayer-consensus/toolkit';
 
 /** Text for the terminal. `Context` escapes a line break within a line. */
 export type Lines = readonly string[];
@@ -153,6 +153,11 @@ function decodeText(payload: Uint8Array): string | null {
   } catch {
     return null;
   }
+}
+
+/** Converts the application's data to JSON, with the tags of `inspect --state`. */
+export function taggedJson(value: unknown): JsonValue {
+  return toTaggedJson(value);
 }
 
 /** Prepares a value for `JSON.stringify`: maps become arrays of `{ id, ...item }`, and bytes become hex strings. */

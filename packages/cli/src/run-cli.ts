@@ -13,14 +13,16 @@ interface CliOptions {
   readonly signal: AbortSignal;
 }
 
+const SIGNAL_EXIT_CODES = { SIGHUP: EXIT_CODES.hungUp, SIGINT: EXIT_CODES.interrupted, SIGTERM: EXIT_CODES.terminated };
+
 /** The process received a signal. */
 export class InterruptedError extends Error {
   readonly exitCode: number;
 
-  constructor(signal: 'SIGINT' | 'SIGTERM') {
+  constructor(signal: keyof typeof SIGNAL_EXIT_CODES) {
     super(`interrupted by ${signal}`);
     this.name = 'InterruptedError';
-    this.exitCode = signal === 'SIGINT' ? EXIT_CODES.interrupted : EXIT_CODES.terminated;
+    this.exitCode = SIGNAL_EXIT_CODES[signal];
   }
 }
 

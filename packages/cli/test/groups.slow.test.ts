@@ -16,7 +16,11 @@ import { type CommandResult, type FakeTerminalOptions, runCommand } from './fake
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 const ROLES = { operator: 'admin', alice: 'read', prometheus: 'monitor' } as const;
 
-const counter = memoryKind({ initialState: () => ({ n: 0 }), apply: (state, by: number) => state.n + by });
+const counter = memoryKind({
+  initialState: () => ({ n: 0 }),
+  apply: (state, by: number) => state.n + by,
+  query: (state, label: string) => new Map([[label, state.n]]),
+});
 
 /** Stores a file of its own, like a database. */
 const filed: typeof counter = {
@@ -139,6 +143,14 @@ describe('zlayer-consensus groups', () => {
     assert.match((await run('operator', 'remove --id 2')).errors, /cannot drain host 2.*add a host first/);
     assert.equal((await run('operator', 'undrain --id 1')).code, 0);
     assert.equal(await hosts[0]?.group('counter', 'alice').propose(1, { timeoutMs: 60_000 }), 1);
+  });
+
+  test('query reads and watches a group that authorize permits', async () => {
+    const { output } = await run('alice', 'query counter alice --raw "n"');
+    assert.deepEqual(JSON.parse(output), { $Map: [['n', 0]] });
+    for (const mode of ['--json', '--watch']) {
+      assert.match((await run('alice', `query counter carol --raw "n" ${mode}`)).errors, /authorize hook denied/);
+    }
   });
 
   test('backup and restore need the role admin, and name the groups that fail', async () => {

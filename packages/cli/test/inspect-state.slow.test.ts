@@ -28,11 +28,13 @@ test('prints a stopped node and its backup alike, changes no file, and tells of 
   assert.equal((await inspect(backup)).output, `{"position":${position}}\n${row}\n`);
 
   await running.node.propose({ key: 'k', value: 3 });
+  assert.match((await inspect(directory)).errors, /the last snapshot of a running node.*zlayer-consensus query/);
   await workspace.stop(running);
   const before = await contentOf(directory);
   const { output, errors } = await inspect(directory);
   assert.equal(output, `{"position":${position},"hasLaterEntries":true}\n${row}\n`);
   assert.match(errors, /the state after entry \d+:\d+; the log has later entries/);
+  assert.doesNotMatch(errors, /running node/);
   assert.deepEqual(await contentOf(directory), before);
 
   const bytes = await readFile(backup);

@@ -41,6 +41,7 @@ const COMMANDS: Readonly<Record<string, readonly [args: string, output?: RegExp]
   'inspect --state': ['@/1'],
   verify: ['@/1'],
   backup: ['@/1 --to @/refused URL'],
+  query: ['balance URL'],
   restore: ['@/groups --to @/refused --id 1 --address a:1'],
   compare: ['@/1 @/2'],
   'recover-quorum': ['@/1 --id 1 --dry-run'],
@@ -194,6 +195,7 @@ describe('the table of tools', () => {
   test('the routes and the metrics of the alerts cover the groups, or say that they do not', async () => {
     assert.equal(JSON.parse(await request('/status')).isCatalogue, true);
     assert.equal(JSON.parse(await request('/actions/buildSnapshot', 'POST')).isCatalogue, true);
+    assert.match((await run('backup --to @/refused URL')).errors, /none of its groups: use .*groups backup/);
     for (const path of PROBES) {
       assert.equal((await fetch(`http://${peers[0]}${path}`)).status, 200, path);
     }
