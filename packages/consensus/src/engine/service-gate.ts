@@ -4,19 +4,40 @@ import { type ConsensusError, NotLeaderError, PeerRefusedError } from '../base/e
 import type { NodeId } from '../core/ids.ts';
 
 export class ServiceGate {
-  /** True while a restored node looks for other clusters. Calls wait, as they do during an election. */
-  isPaused = false;
-  /** Says that another cluster has superseded this one; otherwise `null`. Calls fail with this message. */
-  supersededMessage: string | null = null;
   /** Called with each batch that this node is about to append as the leader. */
   onAppend: ((payload: Uint8Array, count: number) => void) | null = null;
   readonly #nodeId: NodeId;
   readonly #host: ServiceGate | undefined;
+  readonly #listeners = new Set<() => void>();
+  #isPaused = false;
+  #supersededMessage: string | null = null;
 
   /** @param host - For a replica, the gate of its host. The replica's gate is closed whenever that one is. */
   constructor(nodeId: NodeId, host?: ServiceGate) {
     this.#nodeId = nodeId;
     this.#host = host;
+  }
+
+  /** True while a restored node looks for other clusters. Calls wait, as they do during an election. */
+  get isPaused(): boolean {
+    return this.#isPaused;
+  }
+
+  set isPaused(isPaused: boolean) {
+    this.#isPaused = isPaused;
+    this.#notify();
+  }
+
+  /** Says that another cluster has superseded this one; otherwise `null`. Calls fail with this message. */
+  get supersededMessage(): string | null {
+    return this.#supersededMessage;
+  }
+
+  set supersededMessage(message: string | null) {
+    if (message !== this.#supersededMessage) {
+      this.#supersededMessage = message;
+      this.#notify();
+    }
   }
 
   get isClosed(): boolean {
@@ -49,5 +70,21 @@ export class ServiceGate {
   noteAppend(payload: Uint8Array, count: number): void {
     this.onAppend?.(payload, count);
     this.#host?.noteAppend(payload, count);
+  }
+
+  /** Calls `listener` as soon as `isClosed` may have changed. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    const leaveHost = this.#host?.onChange(listener);
+    this.#listeners.add(listener);
+    return () => {
+      leaveHost?.();
+      this.#listeners.delete(listener);
+    };
+  }
+
+  #notify(): void {
+    for (const listener of this.#listeners) {
+      listener();
+    }
   }
 }

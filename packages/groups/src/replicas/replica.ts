@@ -174,13 +174,13 @@ export class Replica implements ReplicaId {
     this.onCall(isMaintenance);
   }
 
-  /** Records a call, which delays the hibernation of the group. */
-  onCall(isMaintenance = false): void {
+  /** Records calls, which delay the hibernation of the group. */
+  onCall(isMaintenance = false, count = 1): void {
     const nowMs = this.handle.env.clock.nowMs();
     this.#recentCalls = this.#recentCallsAt(nowMs);
     this.#lastUsedMs = nowMs;
     if (!isMaintenance) {
-      this.#recentCalls += 1;
+      this.#recentCalls += count;
       this.#use = 'calls';
     } else if (this.#use === 'nothing') {
       this.#use = 'maintenance';
