@@ -88,6 +88,7 @@ test('every ORM reads by the lease with the option `consistency`', async (t) => 
   const { mock } = t.mock.method(DatabaseNode.prototype, 'isCoveredByLease');
   for (const read of [
     () => withDrizzle.all(drizzleSql.raw(text)),
+    () => withDrizzle.batch([withDrizzle.all(drizzleSql.raw(text))]),
     () => withDrizzle.transaction((tx) => tx.all(drizzleSql.raw(text)), { accessMode: 'read only' }),
     () => kyselySql.raw(text).execute(withKysely),
     () => withKnex.raw(text),
