@@ -5,7 +5,9 @@ import { handleOf } from 'zlayer-consensus/extension';
 import { sleep } from 'zlayer-consensus/toolkit';
 import { ServiceGate } from '../../../consensus/src/engine/service-gate.ts';
 import { type Cluster, type ClusterOptions, startCluster } from '../../../consensus/test/support/cluster.ts';
+import { virtualPorts } from '../../../consensus/test/support/fake-ports.ts';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
+import { override } from '../../../consensus/test/support/override.ts';
 import { DatabaseReader } from '../../src/node/thread/database-node.ts';
 import { LeaseReads, SharedLease } from '../../src/node/thread/lease-reads.ts';
 
@@ -57,7 +59,14 @@ class Application {
 }
 
 async function start(t: TestContext, options: Partial<ClusterOptions> = {}): Promise<[Cluster, Application]> {
-  const cluster = await startCluster(t, { ids: [1, 2, 3], config: { leaseReads: true }, ...options });
+  // As in a database, entries reach the file some time after their commit.
+  const adapt: ClusterOptions['adapt'] = ({ stateMachine, ...parts }) => ({
+    ...parts,
+    stateMachine: override(stateMachine, {
+      apply: (commands) => sleep(virtualPorts(t).timers, 1).then(() => stateMachine.apply(commands)),
+    }),
+  });
+  const cluster = await startCluster(t, { ids: [1, 2, 3], config: { leaseReads: true }, adapt, ...options });
   const application = new Application(cluster);
   await cluster.node(1).propose(WRITE);
   await sleep(cluster.ports.timers, 60);
@@ -183,6 +192,16 @@ test('the lease is renewed on an idle cluster of any size, and returns with the 
       assert.equal(await application.read(), 2);
     }
   }
+});
+
+test('a new leader publishes no lease before it has applied an entry of its term', async (t) => {
+  const [cluster] = await start(t);
+  const handle = handleOf(cluster.node(2));
+  const appliedTerms = new Set<number>();
+  handle.extend({ onReadLease: (untilMs) => void (untilMs > 0 && appliedTerms.add(handle.appliedLogId.term)) });
+  await cluster.node(1).transferLeadership(2);
+  await cluster.node(2).propose(WRITE);
+  assert.deepEqual([...appliedTerms], [handle.status.term]);
 });
 
 test('without `leaseReads`, no lease is published', async (t) => {
