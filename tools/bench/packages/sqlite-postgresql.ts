@@ -14,7 +14,7 @@ import {
   runSchedule,
   type Schedule,
 } from '../support/fixed-rate.ts';
-import { type LoadOptions, runLoad } from '../support/load.ts';
+import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 import {
   alternate,
   chosenCases,
@@ -37,6 +37,8 @@ const CASES = [
   { name: 'insert', levels: [1, CALLERS_MAX] },
   { name: 'transaction', levels: [1, 16] },
 ] as const;
+
+const FILL: LoadOptions = { inFlight: CALLERS_MAX, length: { operations: FIRST_ROWS } };
 
 const FIXED_RATE_CASES = CASES.map(({ name }) => ({ name: `${CALLS_PER_SECOND}/s ${name}`, operation: name }));
 
@@ -135,6 +137,23 @@ async function measureAtFixedRate(
   return await compareAtFixedRate(settings, name, systems);
 }
 
+/** Returns the rate of each system, and then its ratio to that of the first, which is PostgreSQL. */
+async function compareWithFirst(
+  settings: ScenarioSettings,
+  { name, inFlight }: { readonly name: string; readonly inFlight: number },
+  systems: readonly { readonly name: string; readonly run: (load: LoadOptions) => Promise<LoadResult> }[],
+): Promise<Figure[]> {
+  const load = { inFlight, length: runLength(settings) };
+  // The first round is a warm-up.
+  const rounds = await alternate(systems, settings.repeats + 1, ({ run }) => run(load));
+  const figures = rounds.map((all, at) => loadFigure(`${name}, ${inFlight}: ${systems[at]?.name}`, all.slice(1)));
+  const ratios = figures.slice(1).map((figure) => {
+    const values = figure.values.map((value, round) => value / (figures[0]?.values[round] ?? Number.NaN));
+    return plainFigure(`  ${figure.name} / PostgreSQL`, 'x', values);
+  });
+  return [...figures, ...ratios];
+}
+
 export const sqlitePostgresql: Scenario = {
   name: 'sqlite-postgresql',
   title: 'embedded and through @libsql/client, beside PostgreSQL with quorum commit; CPU time of the callers',
@@ -160,19 +179,22 @@ export const sqlitePostgresql: Scenario = {
       { name: '@libsql/client, empty server', run: remote(libsqlOperations(connect(emptyServer.address))) },
     ];
     for (const { run } of [reference, embedded]) {
-      await run('insert', { inFlight: CALLERS_MAX, length: { operations: FIRST_ROWS } });
+      await run('insert', FILL);
     }
     for (const { name, levels } of chosenCases(settings, CASES)) {
       for (const inFlight of chosenLevels(settings, levels)) {
-        const load = { inFlight, length: runLength(settings) };
-        // The first round is a warm-up.
-        const rounds = await alternate(systems, settings.repeats + 1, ({ run }) => run(name, load));
-        const figures = rounds.map((all, at) => loadFigure(`${name}, ${inFlight}: ${systems[at]?.name}`, all.slice(1)));
-        yield* figures;
-        for (const figure of figures.slice(1)) {
-          const ratios = figure.values.map((value, round) => value / (figures[0]?.values[round] ?? Number.NaN));
-          yield plainFigure(`  ${figure.name} / PostgreSQL`, 'x', ratios);
-        }
+        const runners = systems.map((system) => ({ ...system, run: (load: LoadOptions) => system.run(name, load) }));
+        yield* await compareWithFirst(settings, { name, inFlight }, runners);
+      }
+    }
+    for (const { name, levels } of chosenCases(settings, [{ name: 'lease read', levels: [1, CALLERS_MAX] }])) {
+      await using leased = await startCluster({ config: { leaseReads: true } });
+      await leased.load([1], 'insert', FILL);
+      for (const inFlight of chosenLevels(settings, levels)) {
+        yield* await compareWithFirst(settings, { name, inFlight }, [
+          { name: reference.name, run: (load) => reference.run('read', load) },
+          { name: embedded.name, run: (load) => leased.load([1], 'lease-read', load) },
+        ]);
       }
     }
   },

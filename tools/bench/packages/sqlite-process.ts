@@ -13,7 +13,9 @@ export type SqliteMethods = {
     readonly params: { readonly operation: Operation; readonly schedule: Schedule };
     readonly result: readonly TimedCall[];
   };
-} & Readonly<Record<Operation | 'wide-schema', { readonly params: LoadOptions; readonly result: LoadResult }>>;
+} & Readonly<
+  Record<Operation | 'lease-read' | 'wide-schema', { readonly params: LoadOptions; readonly result: LoadResult }>
+>;
 
 let database: Database;
 let count = 0;
@@ -28,6 +30,7 @@ function insertion(number: number) {
 const selection = (number: number) => sql`SELECT * FROM t WHERE id = ${rowId(number)}`;
 const insert = (number: number) => database.run(insertion(number));
 const read = (number: number) => database.read((view) => view.get(selection(number)));
+const readByLease = (number: number) => database.read((view) => view.get(selection(number)), { consistency: 'lease' });
 const transact = (number: number) =>
   database.transaction((transaction) => {
     const { n = 0 } = transaction.get<{ n: number }>(selection(number)) ?? {};
@@ -55,6 +58,7 @@ serveRpc<SqliteMethods>({
   },
   insert: (load) => runLoad(() => insert(++count), load),
   read: (load) => runLoad(() => read(++count), load),
+  'lease-read': (load) => runLoad(() => readByLease(++count), load),
   transaction: (load) => runLoad(() => transact(++count), load),
   async 'wide-schema'(load) {
     // Imported here, so that the other loads run without Drizzle.

@@ -34,7 +34,7 @@ interface Cluster extends AsyncDisposable {
   /** Divides the callers among the nodes `ids`. The latencies are those of the slowest node. */
   readonly load: (
     ids: readonly number[],
-    operation: Operation | 'wide-schema',
+    operation: Operation | 'lease-read' | 'wide-schema',
     all: LoadOptions,
   ) => Promise<LoadResult>;
   /** Returns a caller in each node's process, the leader's first. */
