@@ -33,20 +33,26 @@ export function formatHistory(events: readonly HistoryEvent<unknown, unknown>[])
 }
 
 /**
- * Parses the output of {@link formatHistory}. An unterminated last line is ignored, because a killed recorder may leave
- * such a line. The types of inputs and outputs are not validated.
+ * Parses the output of {@link formatHistory}. An unterminated last line is ignored unless it is complete, because a
+ * killed recorder may leave such a line. The types of inputs and outputs are not validated.
  *
  * @throws SyntaxError with the line number if any other line is not an event.
  */
 export function parseHistory<Input, Output>(text: string): readonly HistoryEvent<Input, Output>[] {
-  const lines = text.split('\n');
-  lines.pop();
+  const lines = text.split(/\r\n?|\n/);
+  // A crash can leave NUL bytes too, but only at the end.
+  if (/^\uFFFD*\0?\{\0"/.test(text)) {
+    throw new SyntaxError('the history is in UTF-16: save it as UTF-8');
+  }
   const events: HistoryEvent<Input, Output>[] = [];
   for (const [index, line] of lines.entries()) {
-    if (line === '') {
+    // Trimming also removes a byte order mark.
+    const json = parseJson(line.trim());
+    const isTorn = json === undefined && index === lines.length - 1;
+    if (line.trim() === '' || isTorn) {
       continue;
     }
-    const event = parseLine(line);
+    const event = eventOf(json);
     if (event === null) {
       throw new SyntaxError(`line ${index + 1} of the history is not an event: ${line.slice(0, 80)}`);
     }
@@ -98,13 +104,15 @@ export function operationsOf<Input, Output>(
 
 const END_TYPES: readonly unknown[] = ['ok', 'failed', 'unknown'];
 
-function parseLine(line: string): HistoryEvent<unknown, unknown> | null {
-  let event: unknown;
+function parseJson(line: string): unknown {
   try {
-    event = JSON.parse(line);
+    return JSON.parse(line);
   } catch {
-    return null;
+    return undefined;
   }
+}
+
+function eventOf(event: unknown): HistoryEvent<unknown, unknown> | null {
   if (typeof event !== 'object' || event === null) {
     return null;
   }

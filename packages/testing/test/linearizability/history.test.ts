@@ -80,6 +80,25 @@ describe('HistoryRecorder', () => {
 });
 
 describe('parseHistory and operationsOf', () => {
+  test('reads a history as other programs save it, with its last event', () => {
+    const all = [invoke(0, 1), invoke(1, 2)];
+    const text = formatHistory(all);
+    const forms = [
+      text.trimEnd(),
+      `\uFEFF${text}`,
+      `${text}\n`.replaceAll('\n', '\r\n'),
+      text.replaceAll('\n', ' \n '),
+    ];
+    for (const form of [...forms, text.replaceAll('\n', '\r'), `${text}\0\0\0`]) {
+      assert.deepEqual(parseHistory(form), all);
+    }
+    assert.throws(() => parseHistory(`${text}{"type":"OK"}`), /line 3 of the history is not an event/);
+    for (const form of [text, `\uFEFF${text}`, formatEvent(invoke(0, 1))]) {
+      assert.throws(() => parseHistory(Buffer.from(form, 'utf16le').toString()), /in UTF-16/);
+      assert.throws(() => parseHistory(Buffer.from(form, 'utf16le').swap16().toString()), /in UTF-16/);
+    }
+  });
+
   const events: readonly HistoryEvent<string, string>[] = [
     invoke(0, 1),
     invoke(1, 2),
@@ -92,9 +111,9 @@ describe('parseHistory and operationsOf', () => {
     assert.deepEqual(parseHistory(''), []);
   });
 
-  test('ignore an unterminated last line', () => {
+  test('ignore an incomplete last line', () => {
     const text = formatHistory(events);
-    for (let length = text.length - 1; length > text.length - 20; length -= 1) {
+    for (let length = text.length - 2; length > text.length - 20; length -= 1) {
       assert.deepEqual(parseHistory(text.slice(0, length)), events.slice(0, 3));
     }
   });
