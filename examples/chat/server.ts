@@ -9,7 +9,7 @@ import { kinds } from './room.ts';
 
 const id = Number(process.argv[2]);
 const LOCAL_PEERS = [1, 2, 3, 4, 5].map((each) => `127.0.0.1:900${each}`).join();
-const { PEERS = LOCAL_PEERS, PORT = `800${id}`, DATA = 'data' } = process.env;
+const { PEERS = LOCAL_PEERS, PORT, DATA } = process.env;
 const peers = PEERS.split(',');
 const page = await readFile(new URL('page.html', import.meta.url));
 
@@ -52,7 +52,13 @@ http.get<Route>('/rooms/:room/events', async ({ params }, reply) => {
   browser.end();
 });
 
-const starting = startHost({ id, address: peers[id - 1] ?? '', peers, directory: `${DATA}/host-${id}`, kinds });
+const starting = startHost({
+  id,
+  address: peers[id - 1] ?? '',
+  peers,
+  directory: `${DATA || 'data'}/host-${id}`,
+  kinds,
+});
 const stopping = stopOnSignals(starting, { server: http.server });
 const host = await starting;
-console.log(`host ${id} serves ${await http.listen({ host: '127.0.0.1', port: Number(PORT) })}`);
+console.log(`host ${id} serves ${await http.listen({ host: '127.0.0.1', port: Number(PORT || 8000 + id) })}`);

@@ -35,9 +35,15 @@ const addJob = command({
 const app = define({ commands: { hit, addJob }, internalCommands: { reset, runJob }, effects: { webhook } });
 
 const id = Number(process.argv[2]);
-const { PEERS = '127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003', PORT = 8000 + id, DATA = 'data' } = process.env;
+const { PEERS = '127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003', PORT, DATA } = process.env;
 const peers = PEERS.split(',');
-const node = await startNode({ id, address: peers[id - 1] ?? '', peers, directory: `${DATA}/service-${id}`, app });
+const node = await startNode({
+  id,
+  address: peers[id - 1] ?? '',
+  peers,
+  directory: `${DATA || 'data'}/service-${id}`,
+  app,
+});
 const http = Fastify().setErrorHandler((error, _request, reply) => reply.code(httpStatus(error)).send(error));
 http.post<{ Params: { user: string } }>('/hits/:user', async ({ params, headers }, reply) => {
   const result = await node.commands.hit(params, { idempotencyKey: headers['idempotency-key']?.toString() });
@@ -45,4 +51,4 @@ http.post<{ Params: { user: string } }>('/hits/:user', async ({ params, headers 
 });
 http.post<{ Body: z.input<typeof Job> }>('/jobs', ({ body }) => node.commands.addJob(body));
 stopOnSignals(node, { server: http.server });
-console.log(`listening on ${await http.listen({ host: '127.0.0.1', port: Number(PORT) })}`);
+console.log(`listening on ${await http.listen({ host: '127.0.0.1', port: Number(PORT || 8000 + id) })}`);
