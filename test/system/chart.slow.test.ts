@@ -385,6 +385,7 @@ describe('the Helm chart', { skip }, () => {
 
   test('refuses unsafe and unknown values', () => {
     assert.throws(() => render('product=sqlite,replicas=2'), /must be at least peers/);
+    assert.throws(() => render('product=sqlite,tlsSecret= '), /tlsSecret.*does not match pattern/i);
     assert.throws(() => render('product=etcd'), /etcd requires tlsSecret/);
     assert.throws(() => render('product=groups,backup.url=s3://a/b'), /only for the product sqlite/);
     assert.throws(() => render('product=sqlite,backup.endpoint=http://a'), /requires backup.url/);
