@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-import { guardStdout } from 'zlayer-consensus/toolkit';
+import { guardStdout, variableWarnings } from 'zlayer-consensus/toolkit';
 /** The entry point of the `zlayer-consensus` command. */
 import { InterruptedError, runCli } from './run-cli.ts';
 
@@ -8,6 +8,9 @@ guardStdout('zlayer-consensus');
 process.stdout.on('error', () => process.exit());
 // A progress bar that has lost its terminal or pipe must not end a command before it has cleaned up.
 process.stderr.on('error', () => undefined);
+for (const warning of variableWarnings(process.env)) {
+  process.stderr.write(`zlayer-consensus: ${warning}\n`);
+}
 const controller = new AbortController();
 // The first signal aborts the command, which then cleans up. A second one terminates the process immediately.
 for (const name of ['SIGHUP', 'SIGINT', 'SIGTERM'] as const) {

@@ -1,5 +1,6 @@
 /** Value parsers for commander, and options that several commands share. */
 import { InvalidArgumentError, Option } from 'commander';
+import { splitList, strayWhiteSpaceProblem } from 'zlayer-consensus/toolkit';
 
 /** An invalid command line that commander cannot detect, such as a missing combination of options. */
 export class UsageError extends Error {
@@ -16,6 +17,15 @@ export class UsageError extends Error {
 export function parseText(value: string): string {
   if (value === '' || value.startsWith('-')) {
     throw new InvalidArgumentError('It must not be empty or start with a dash.');
+  }
+  return value;
+}
+
+/** Parses the path of a file or folder that the command may create. */
+export function parseNewPath(value: string): string {
+  const problem = strayWhiteSpaceProblem(parseText(value));
+  if (problem !== null) {
+    throw new InvalidArgumentError(`It ${problem}.`);
   }
   return value;
 }
@@ -37,7 +47,7 @@ export function parsePositive(value: string): number {
 
 function parseInteger(value: string, min: number): number {
   const number = Number(value);
-  if (!/^\d+$/.test(value) || !Number.isSafeInteger(number) || number < min) {
+  if (!/^\d+$/.test(value.trim()) || !Number.isSafeInteger(number) || number < min) {
     throw new InvalidArgumentError(`It must be an integer of at least ${min}.`);
   }
   return number;
@@ -51,5 +61,14 @@ export function bumpIndexOption(): Option {
 
 /** Parses IDs that are separated by commas, such as `1,2`. */
 export function parseIds(value: string): number[] {
-  return value.split(',').map((id) => parsePositive(id));
+  return parseList(value).map((id) => parsePositive(id));
+}
+
+/** Parses one or more items that are separated by commas. */
+export function parseList(value: string): string[] {
+  try {
+    return splitList('It', parseText(value.trim()));
+  } catch (error) {
+    throw new InvalidArgumentError(Object(error).message);
+  }
 }

@@ -18,7 +18,8 @@ const TAGS: ReadonlyMap<string, (content: unknown) => unknown> = new Map<string,
 export function parseInput(text: string): unknown {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(text);
+    // Trimming removes the byte order mark of a file that the shell has inserted.
+    parsed = JSON.parse(text.trim());
   } catch (error) {
     const advice = `quote it for the shell, as in '{"id":7}', or '"ada"' for a string`;
     throw new UsageError(`the input is not JSON (${Object(error).message}): ${advice}`);

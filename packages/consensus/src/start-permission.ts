@@ -8,6 +8,7 @@ import { fileExists } from './adapters/system/file-exists.ts';
 import { storageFailure } from './adapters/system/file-io.ts';
 import { systemFileSystem } from './adapters/system/system-file-system.ts';
 import { ConfigError } from './base/errors.ts';
+import { decodeText } from './base/user-text.ts';
 import { type ClusterState, withAdvice } from './node/membership/creation-permission.ts';
 
 /** The options of `startNode` on which the permission depends. */
@@ -57,15 +58,16 @@ export async function removeCreationFile({ directory }: PermissionOptions): Prom
 }
 
 function readClusterState(file: string): ClusterState {
-  let value: string;
+  let bytes: Uint8Array;
   try {
-    value = readFileSync(file, 'utf8').trim();
+    bytes = readFileSync(file);
   } catch (error) {
     if (Object(error).code === 'ENOENT') {
       return 'existing';
     }
     throw error;
   }
+  const value = decodeText(`the clusterState file ${file}`, bytes).trim();
   if (value !== 'new' && value !== 'existing') {
     throw new ConfigError([{ field: 'clusterState', value: file, rule: "must be a file with 'new' or 'existing'" }]);
   }

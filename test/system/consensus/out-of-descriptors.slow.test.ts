@@ -90,7 +90,7 @@ describe('while the process is out of file descriptors', { skip: WITHOUT_PRLIMIT
     const handshake = withoutDescriptors(() => network.handshake(address, { signal: t.signal }));
     await assert.rejects(handshake, { code: 'UNREACHABLE', message: /too many open files; raise the limit/ });
     // A failure at the first call is not permanent.
-    const late = new ConsensusClient({ endpoints: [address], authToken });
+    const late = new ConsensusClient({ endpoints: [address], authToken: { file: authToken.file } });
     t.after(() => late.close());
     renameSync(authToken.file, `${authToken.file}-moved`);
     await assert.rejects(late.propose(null), { code: 'CONFIG' });

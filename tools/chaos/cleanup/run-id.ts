@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 /** The environment variable that holds the run ID in every child process. */
-export const RUN_ID_VARIABLE = 'ZLAYER_CHAOS_RUN';
+export const RUN_ID_VARIABLE = 'CHAOS_RUN_ID';
 
 /** Names of namespaces and directories start with this prefix, followed by the run ID. */
 export const PREFIX = 'zlayer-chaos-';

@@ -1,13 +1,14 @@
 /** The command that creates a certificate authority and certificates for development. */
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
+import { readPemFile } from 'zlayer-consensus/toolkit';
 import type { Context } from '../context.ts';
-import { parsePositive, parseText, UsageError } from '../options.ts';
+import { parseList, parseNewPath, parsePositive, parseText, UsageError } from '../options.ts';
 
 interface CertificatesOptions {
   readonly to: string;
@@ -43,7 +44,7 @@ export function addCertificatesCommand(program: Command, context: Context): void
   program
     .command('certificates')
     .description('create a certificate authority and certificates, for development')
-    .requiredOption('--to <directory>', 'the directory for the files; an authority in it is reused', parseText)
+    .requiredOption('--to <directory>', 'the directory for the files; an authority in it is reused', parseNewPath)
     .option('--node <id=hosts>', 'a node and its host names or IP addresses, separated by commas; repeatable', addNode)
     .option('--client <name>', 'a client, with the name to use in credentials; repeatable', addClient)
     .option('--cluster-name <name>', "the nodes' clusterName", parseText, DEFAULT_CONFIG.clusterName)
@@ -52,12 +53,13 @@ export function addCertificatesCommand(program: Command, context: Context): void
 }
 
 function addNode(value: string, previous: readonly Subject[] = []): readonly Subject[] {
-  const [, id, hosts] = /^(\d+)=([\w.:-]+(?:,[\w.:-]+)*)$/.exec(value) ?? [];
-  const hasPort = (host: string): boolean => host.includes(':') && !isIP(host);
-  if (id === undefined || hosts === undefined || hosts.split(',').some(hasPort)) {
+  const [, id, list] = /^\s*(\d+)=(.+)$/s.exec(value) ?? [];
+  const hosts = list === undefined ? [] : parseList(list);
+  const isHost = (host: string): boolean => /^[\w.-]+$/.test(host) || (isIP(host) !== 0 && !host.includes('%'));
+  if (id === undefined || !hosts.every(isHost)) {
     throw new InvalidArgumentError('It must be an ID and hosts without ports, such as 1=node-1.example,10.0.0.1.');
   }
-  return [...previous, { name: `node-${id}`, node: { id: parsePositive(id), hosts: hosts.split(',') } }];
+  return [...previous, { name: `node-${id}`, node: { id: parsePositive(id), hosts } }];
 }
 
 function addClient(name: string, previous: readonly Subject[] = []): readonly Subject[] {
@@ -92,7 +94,7 @@ async function createCertificates(context: Context, options: CertificatesOptions
   };
   const own = pathsOf('ca');
   const ca = existsSync(own.cert)
-    ? { cert: await readFile(own.cert, 'utf8'), key: await readFile(own.key, 'utf8') }
+    ? { cert: readPemFile('the authority', own.cert, 'cert'), key: readPemFile('the key', own.key, 'key') }
     : await save('ca', await createAuthority());
   for (const subject of subjects) {
     await save(subject.name, await issue(subject.name, days, extensionsOf(subject, clusterName), ca));

@@ -22,6 +22,7 @@ import { systemClock, systemRandom, systemTimers } from '../../base/system/syste
 import { BOOLEAN, DURATION, type OptionRules } from '../../base/validation.ts';
 import { LOCK_PREFIX, storageFailure } from './file-io.ts';
 import { fileId, isTransient, retryTransient, systemFileSystem } from './system-file-system.ts';
+import { strayWhiteSpaceProblem } from './typed-path.ts';
 
 /** Concurrent contenders may all back off, so each makes this many attempts, after random delays of up to `RETRY_MS`. */
 const ATTEMPTS_MIN = 3;
@@ -82,6 +83,10 @@ export async function lockDirectory(
   const directory = resolve(path);
   const deadlineMs = systemClock.nowMs() + lockTimeoutMs;
   try {
+    const problem = strayWhiteSpaceProblem(directory);
+    if (problem !== null) {
+      throw new StorageError(`the path of the directory ${problem}`);
+    }
     await systemFileSystem.makeDirectory(directory);
     await checkLocalDisk(directory);
     for (let attempt = 1; ; attempt += 1) {

@@ -6,9 +6,8 @@ import type { X509Certificate } from 'node:crypto';
 import type { ConnectionOptions, PeerCertificate, SecureContextOptions } from 'node:tls';
 import { type CertifiedNode, identifyByAltName } from './auth.ts';
 import { SERVER_AUTH_OID } from './callers.ts';
-import { authoritiesIn } from './partial-chains.ts';
 import { parseAddress } from './peer-address.ts';
-import { certificatesIn } from './tls.ts';
+import { certificatesIn } from './pem.ts';
 
 /** How a node uses its certificate. */
 export interface CertificateUse extends CertifiedNode {
@@ -108,7 +107,7 @@ function issuerProblem(
   if (pfx !== undefined || own.issuer === own.subject) {
     return null;
   }
-  const authorities = authoritiesIn(ca);
+  const authorities = certificatesIn(ca);
   const isAnchored = (certificate: X509Certificate, unused: readonly X509Certificate[]): boolean => {
     if (authorities.some((authority) => authority.raw.equals(certificate.raw) || isSignedBy(certificate, authority))) {
       return true;

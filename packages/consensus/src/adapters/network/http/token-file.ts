@@ -1,41 +1,85 @@
-/** Reads a file of tokens, which may be a wrong path to something huge or endless. */
-import { closeSync, openSync, readSync } from 'node:fs';
+/** The one reader of token files, and what remains in use of a file that turns invalid. */
+import { decodeText } from '../../../base/user-text.ts';
+import { readCredentialFile } from './credential-file.ts';
+
+export const TOKEN_LENGTH_MIN = 16;
+
+/** Matches visible ASCII, which a header value requires. */
+export const TOKEN = /^[\x21-\x7e]+$/;
 
 const TOKEN_FILE_BYTES_MAX = 65_536;
 
-/**
- * Returns the text of a token file.
- * @param name - The option or flag that names the file, for the error.
- * @throws RangeError if the file exceeds 64 KiB; Error if it cannot be read
- */
-export function readTokenFile(name: string, path: string): string {
-  // Do not rely on the file's size, which a pipe or a device does not report.
-  const buffer = Buffer.alloc(TOKEN_FILE_BYTES_MAX + 1);
-  const descriptor = open(name, path);
-  try {
-    let length = 0;
-    while (length < buffer.length) {
-      const count = readSync(descriptor, buffer, length, buffer.length - length, null);
-      if (count === 0) {
-        return buffer.toString('utf8', 0, length);
-      }
-      length += count;
-    }
-  } finally {
-    closeSync(descriptor);
-  }
-  throw new RangeError(`${path} exceeds ${TOKEN_FILE_BYTES_MAX} bytes: name a file that contains only tokens`);
+/** For each path that this thread has read successfully, the tokens that have not been withdrawn since. */
+const known = new Map<string, readonly string[]>();
+
+/** The result of reading a token file again. */
+export interface ReloadedTokens {
+  /** The file's tokens. If it is invalid, those of its previous tokens that it still lists. */
+  readonly listed: readonly string[];
+  /** `listed`, or if that is empty, the previous tokens that are not commented out. */
+  readonly lastResort: readonly string[];
+  /** Why a start would refuse the file, or `null`. */
+  readonly error: unknown;
 }
 
-/** If there is no such file, the error omits the path, which may be the token itself. */
-function open(name: string, path: string): number {
-  try {
-    return openSync(path, 'r');
-  } catch (error) {
-    const { code } = Object(error);
-    if (!['ENOENT', 'ENOTDIR', 'ENAMETOOLONG'].includes(code)) {
-      throw error;
-    }
-    throw new Error(`${name} names no file (${code}): it must be the path of a file that contains the token`);
+/**
+ * Returns the tokens of a file that has one on each line. Blank lines, and lines that begin with `#`, are ignored.
+ * @param name - The option or flag that names the file, for the error.
+ * @throws Error if the file cannot be read, exceeds 64 KiB, is not UTF-8, has any other line, or has no token
+ */
+export function readTokenFile(name: string, path: string): readonly string[] {
+  const { listed, error } = reloadTokenFile(name, path);
+  if (error !== null) {
+    throw error;
   }
+  return listed;
+}
+
+/** Like `readTokenFile`, for a running process. An invalid file adds no token, but can still withdraw one. */
+export function reloadTokenFile(name: string, path: string): ReloadedTokens {
+  const previous = known.get(path);
+  let bytes: Buffer = Buffer.alloc(0);
+  try {
+    // A path that has never named a file may be the token itself.
+    bytes = readCredentialFile(previous === undefined ? name : `${name} ${path}`, path, TOKEN_FILE_BYTES_MAX);
+    const tokens = parseTokens(`${name} ${path}`, bytes);
+    known.set(path, tokens);
+    return { listed: tokens, lastResort: tokens, error: null };
+  } catch (error) {
+    if (previous === undefined) {
+      return { listed: [], lastResort: [], error };
+    }
+    // Tokens are ASCII, so they can be searched for in bytes that cannot be decoded.
+    const ascii = bytes.toString('latin1').replaceAll(/[^\t-~]/g, '');
+    const uncommented = ascii.replaceAll(/(?<!\S)#.*/g, '');
+    const listed = previous.filter((token) => uncommented.includes(token));
+    const lastResort = listed.length > 0 ? listed : previous.filter((token) => !ascii.includes(token));
+    known.set(path, lastResort);
+    return { listed, lastResort, error };
+  }
+}
+
+function parseTokens(name: string, bytes: Uint8Array): readonly string[] {
+  const lines = decodeText(name, bytes)
+    .split(/\r\n?|\n/)
+    .map((line) => line.trim());
+  const tokens = lines.filter((line) => line !== '' && !line.startsWith('#'));
+  if (tokens.length === 0) {
+    throw new TypeError(`${name} has no token: write one on a line that does not begin with #, which marks a comment`);
+  }
+  for (const token of tokens) {
+    const rule = brokenRuleOf(token);
+    if (rule !== null) {
+      throw new TypeError(`${name} has an invalid token on line ${lines.indexOf(token) + 1}: it must ${rule}`);
+    }
+  }
+  return tokens;
+}
+
+function brokenRuleOf(token: string): string | null {
+  if (!TOKEN.test(token)) {
+    return 'be visible ASCII characters, without spaces; a comment needs its own line, which begins with #';
+  }
+  const isShort = token.length < TOKEN_LENGTH_MIN;
+  return isShort ? `have at least ${TOKEN_LENGTH_MIN} characters; create one with "openssl rand -hex 32"` : null;
 }
