@@ -10,6 +10,7 @@ import {
 import { readFileSync } from 'node:fs';
 import type { Algorithm } from 'jsonwebtoken';
 import { ConfigError } from 'zlayer-consensus';
+import { readPemFile } from 'zlayer-consensus/toolkit';
 import { StatusError, status } from '../../grpc/status.ts';
 import type { JwtOptions } from '../../wire/options.ts';
 import { type AuthState, type AuthUser, authError } from './auth-state.ts';
@@ -174,6 +175,7 @@ function keysOf({ signMethod, publicKeyFile, privateKeyFile }: JwtOptions): {
     }
     return { signing: secret, verifying: secret };
   }
-  const signing = privateKeyFile === undefined ? null : createPrivateKey(readFileSync(privateKeyFile));
-  return { signing, verifying: createPublicKey(readFileSync(file)) };
+  const signing =
+    privateKeyFile === undefined ? null : createPrivateKey(readPemFile('priv-key', privateKeyFile, 'key'));
+  return { signing, verifying: createPublicKey(readPemFile('pub-key', file, 'publicKey')) };
 }
