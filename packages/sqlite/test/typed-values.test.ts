@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { Command } from 'commander';
 import { parseTime } from '../src/cli/arguments.ts';
@@ -110,6 +111,17 @@ test('serve reports unknown variables, but not those of a Kubernetes service, an
     const output = await run('serve');
     assert.deepEqual(output.match(/\w+(?= is unknown)/g), unknown);
     assert.match(output, new RegExp(`ZLAYER_SQLITE_${token} is empty.*exit 1`, 's'));
+  }
+});
+
+test('the chart and the guide use only known variables', async (t) => {
+  const texts = ['deploy/chart/templates/_products.tpl', 'deploy/Dockerfile', 'docs/guide/sqlite-remote.md'].map(
+    (path) => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8'),
+  );
+  const names = texts.join().match(/ZLAYER_SQLITE_\w+/g) ?? assert.fail();
+  for (const name of new Set(names)) {
+    setVariables(t, { [name]: '' });
+    assert.doesNotMatch(await run('serve', '--sql-address', '0.0.0.0:1'), /is unknown|exit 0/, name);
   }
 });
 
