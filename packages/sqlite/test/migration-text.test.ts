@@ -28,6 +28,12 @@ test('an applied migration is recognized however it was saved, then and now', as
   }
 });
 
+test('so is one from whose lines an editor has removed the final spaces', async () => {
+  const file = new MigratedFile();
+  await open(file, { '1.sql': scriptOf(1).replaceAll('\n', ' \t\n') });
+  assert.equal(await open(file, { '1.sql': scriptOf(1), '2.sql': scriptOf(2) }), '1,2');
+});
+
 test('so is one of which Prisma or Drizzle has recorded only a hash', async () => {
   const spellings = [scriptOf(1), scriptOf(1).trimEnd(), `\ufeff${scriptOf(1).replaceAll('\n', '\r\n')}`];
   for (const then of spellings) {
