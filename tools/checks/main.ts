@@ -10,7 +10,10 @@ const TSC = 'node node_modules/typescript-native/bin/tsc';
 const parts: ReadonlyMap<string, string> = new Map([
   ['format', 'biome check --error-on-warnings'],
   ['layers', 'depcruise --config .dependency-cruiser.mjs packages tools test examples'],
-  ['types', `${TSC} -p . --incremental && ${TSC} -p tsconfig.core.json && ${TSC} -p packages/dashboard`],
+  [
+    'types',
+    `${TSC} -p tsconfig.check.json --incremental && ${TSC} -p tsconfig.core.json && ${TSC} -p packages/dashboard`,
+  ],
   ['dead', 'knip'],
   ['reference', 'typedoc --emit none'],
   [
