@@ -47,7 +47,9 @@ test('violated constraints and an outdated search index are no damage', async (t
     PRAGMA ignore_check_constraints = on; INSERT INTO item VALUES (NULL, 0, 1, 'text');
     CREATE VIRTUAL TABLE search USING fts5 (a, content = item); INSERT INTO search VALUES ('outdated')`,
   );
-  const database = new DatabaseSync(source, { defensive: false });
+  // Later versions of Node.js forbid changes of the schema table by default.
+  const options = { open: true, defensive: false };
+  const database = new DatabaseSync(source, options);
   database.exec(`PRAGMA writable_schema = on;
     UPDATE sqlite_schema SET sql = 'CREATE TABLE item (a ANY NOT NULL, b INT CHECK (b > 0), c INT, d INT) STRICT' WHERE name = 'item'`);
   database.close();
