@@ -52,9 +52,10 @@ test('no command creates a path with stray white space', async (t) => {
     ['certificates', '--node', '1=a, b', '--to'],
     ['backup', directory, '--to'],
     ['backup', directory, '--into'],
+    ['groups', 'backup', '--url', '127.0.0.1:1'],
   ]) {
     const { errors } = await runCommand([...args, join(directory, 'out\r')]);
-    assert.match(errors, /--(to|into) .*begins or ends with white space/s);
+    assert.match(errors, /(--to|--into|'directory').*begins or ends with white space/s);
   }
   assert.deepEqual(readdirSync(directory), []);
 });

@@ -10,9 +10,13 @@ import { temporaryDirectory } from '../../../test/support/temporary-directory.ts
 import { until } from '../../../test/support/until.ts';
 import { readMovedMembers, writeMovedMembers } from '../src/adapters/storage/data-directory.ts';
 import { ConsensusClient } from '../src/features/client/consensus-client.ts';
-import { type CommonNodeOptions, startNode } from '../src/index.ts';
+import { type CommonNodeOptions, type Logger, startNode } from '../src/index.ts';
 import { clusterStateOf } from '../src/start-permission.ts';
 import { SILENT } from './support/cluster.ts';
+
+function warningsInto(lines: string[]): Logger {
+  return { ...SILENT, warn: (_fields, line) => void lines.push(line) };
+}
 
 async function start(t: TestContext, options: Partial<CommonNodeOptions>) {
   const [address = ''] = await freeAddresses(1);
@@ -34,12 +38,14 @@ test('a node serves while its token files are invalid, and warns of them until t
   };
   correct();
   const credentials = { app: { role: 'write', token: { file: app } } } as const;
-  const node = await start(t, { authToken: { file: peer }, credentials });
+  const lines: string[] = [];
+  const node = await start(t, { authToken: { file: peer }, credentials, logger: warningsInto(lines) });
   const warning = (): string => node.health().reasons.find(({ code }) => code === 'TOKEN_FILE_INVALID')?.message ?? '';
   writeFileSync(peer, '');
   writeFileSync(app, utf16(`app-${token}`));
   await until(() => warning().includes(`${peer} has no token`) && warning().includes(`${app} is not UTF-8`));
   assert.equal(node.health().ready, true);
+  assert.ok(lines.includes(warning()));
   for (const authToken of [token, `app-${token}`]) {
     const client = new ConsensusClient({ endpoints: [node.address], authToken });
     t.after(() => client.close());
@@ -75,7 +81,7 @@ test('a node reports a misspelled variable', async (t) => {
   Object.assign(process.env, variables);
   t.after(() => Object.keys(variables).map((name) => delete process.env[name]));
   const lines: string[] = [];
-  await start(t, { logger: { ...SILENT, warn: (_fields: object, line: string) => void lines.push(line) } });
+  await start(t, { logger: warningsInto(lines) });
   assert.deepEqual(lines.join().match(/ZLAYER_\w+/g), ['ZLAYER_ACCEPT_REPLAYS']);
 });
 

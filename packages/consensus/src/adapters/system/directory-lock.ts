@@ -71,7 +71,8 @@ export interface DirectoryLock {
 
 /**
  * Creates the directory if it is missing, and locks it. `signal` aborts the wait; the call rejects with its reason.
- * @throws StorageError if the directory is in use, cannot be locked or written, or is on a network file system
+ * @throws StorageError if the directory is in use, cannot be locked or written, or is on a network file system; also
+ * if it is missing, and its name begins or ends with white space
  */
 export async function lockDirectory(
   path: string,

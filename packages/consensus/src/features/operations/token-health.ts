@@ -1,4 +1,4 @@
-/** Reports a token file that a start would refuse as a health warning. */
+/** Reports a token file that a start would refuse in the log, and as a health warning. */
 
 import type { AccessOptions } from '../../adapters/network/http/callers.ts';
 import { CREDENTIAL_CHECK_MS } from '../../adapters/network/http/tls.ts';
@@ -14,16 +14,21 @@ export function watchTokenFiles({ env, health }: NodeHandle, { authToken, creden
     return;
   }
   watchAuthToken(authToken);
+  let loggedMessage: string | null = null;
   const check = (): void => {
     if (env.stopSignal.aborted) {
       return;
     }
     const tokens = [['authToken', authToken] as const, ...tokensOf(credentials)];
     const problems = tokens.flatMap(([field, token]) => tokenFileProblem(field, token) ?? []);
+    const message = `a restart would fail until the token files are corrected: ${problems.join('; ')}`;
     if (problems.length === 0) {
+      loggedMessage = null;
       health.withdraw('TOKEN_FILE_INVALID');
-    } else {
-      health.state('TOKEN_FILE_INVALID', `a restart would fail, and no new token is in use: ${problems.join('; ')}`);
+    } else if (message !== loggedMessage) {
+      loggedMessage = message;
+      health.state('TOKEN_FILE_INVALID', message);
+      env.logger.warn({ nodeId: env.nodeId }, message);
     }
     backgroundTimers.setTimer(CREDENTIAL_CHECK_MS, check);
   };
