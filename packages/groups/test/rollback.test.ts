@@ -36,3 +36,30 @@ test("a write after a group's command is dropped, and shown in the health of the
   await hosts.until(() => host.node.health().ready, 'a ready host');
   assert.deepEqual(await hosts.run(host.group('cart', 'alice').queries.items()), []);
 });
+
+test('a group that restarts from a snapshot has each change once, although commands ran during the snapshot', async () => {
+  const rows = () => new Map(Array.from({ length: 100 }, (_, id) => [id, { count: 0, text: 'x'.repeat(5000) }]));
+  const ledger = appBuilder(rows);
+  const run = (state: ReturnType<typeof rows>, id: number): void => {
+    (state.get(id) ?? assert.fail()).count += 1;
+  };
+  const counts = ledger.define({
+    commands: { count: ledger.command({ run }), countUnguarded: ledger.command({ run, rollsBack: false }) },
+    queries: { counts: ledger.query({ run: (state) => [state.get(98)?.count, state.get(99)?.count] }) },
+  });
+  const hosts = await TestHosts.start({ kinds: { counts }, hostCount: 1 });
+  const { commands } = hosts.host(1).group('counts', 'a');
+  await hosts.run(commands.count(0));
+  const [replica] = hosts.host(1).parts.replicas.awake.values();
+  let isBuilt = false;
+  const building = replica?.node.raft.trigger().snapshot() ?? assert.fail();
+  void building.then(() => (isBuilt = true));
+  let rounds = 0;
+  for (; !isBuilt; rounds += 1) {
+    await hosts.run(Promise.all([commands.count(98), commands.countUnguarded(99)]));
+  }
+  hosts.crash(1, false);
+  const restarted = await hosts.restart(1);
+  assert.ok(rounds > 1, 'no command ran during the snapshot');
+  assert.deepEqual(await hosts.run(restarted.group('counts', 'a').queries.counts()), [rounds, rounds]);
+});

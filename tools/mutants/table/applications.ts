@@ -3,6 +3,7 @@ import type { AnyMutant } from '../mutant.ts';
 
 const EXECUTOR = 'packages/consensus/src/features/app/executor.ts';
 const TRANSACTION = 'packages/consensus/src/adapters/storage/memory/journal/transaction.ts';
+const JOURNAL_TESTS = 'packages/consensus/test/adapters/storage/memory/journal';
 const LOG_TIME = 'packages/consensus/src/core/role/log-time.ts';
 
 const IGNORES_SPLIT = { file: LOG_TIME, search: 'CLOCK_SPLIT_MS = 60_000', replace: 'CLOCK_SPLIT_MS = Infinity' };
@@ -23,6 +24,20 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     origin: 'formerly in this library, for all changes',
     patches: [{ file: TRANSACTION, search: 'change = change.previous', replace: 'change = null' }],
     options: { workload: 'groups' },
+  },
+  {
+    name: 'snapshot-sees-later-command',
+    bug: 'A command changes an object without a copy for the open snapshot, which then includes the change.',
+    origin: 'the hazard of encoding the live state',
+    patches: [{ file: TRANSACTION, search: 'beforeChange(original);', replace: 'void original;' }],
+    test: `${JOURNAL_TESTS}/random-snapshots.slow.test.ts`,
+  },
+  {
+    name: 'snapshot-misses-moved-row',
+    bug: 'A command takes a row out of a large Map. One with `rollsBack: false` changes it there, unseen by the open snapshot.',
+    origin: 'the hazard of copying only what the journal changes',
+    patches: [{ file: TRANSACTION, search: 'onMoved(tracked.original);', replace: '' }],
+    test: `${JOURNAL_TESTS}/random-snapshots.slow.test.ts`,
   },
   {
     name: 'replaced-timer-fires',

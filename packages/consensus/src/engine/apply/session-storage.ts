@@ -149,7 +149,6 @@ export interface CapturedSessions {
 export class AppliedSnapshot implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string;
-  readonly pauseReason: string | undefined;
   readonly stateBytes: number | undefined;
   readonly #inner: StateSnapshot;
   readonly #sessions: readonly SessionState[];
@@ -168,12 +167,15 @@ export class AppliedSnapshot implements StateSnapshot {
     this.applied = applied;
     this.codecId = isEmpty ? inner.codecId : formatWithSessions(inner.codecId);
     this.#hasSessions = !isEmpty;
-    this.pauseReason = inner.pauseReason;
     this.stateBytes = inner.stateBytes;
     this.#inner = inner;
     this.#sessions = sessions;
     this.#others = others;
     this.#codec = codec;
+  }
+
+  get pauseReason(): string | undefined {
+    return this.#inner.pauseReason;
   }
 
   chunks(): AsyncIterable<Uint8Array> {

@@ -63,16 +63,17 @@ const float = new DataView(new ArrayBuffer(8));
 
 /** The progress of hashing one object. */
 interface Visit {
-  readonly value: object | null;
-  /** The object's position in the stack while its members are hashed; `FINISHED` once `hash` is final. */
-  depth: number;
+  /** `null` if the hash is not cached. */
+  value: object | null;
+  /** The object's position in the stack; `FINISHED` for a date or binary data, whose `hash` is final at once. */
+  readonly depth: number;
   hash: number;
-  members: readonly unknown[];
+  readonly members: readonly unknown[];
   /**
    * The property names of the members. `null` for a container whose members are identified by their order, such as an
    * array.
    */
-  names: readonly string[] | null;
+  readonly names: readonly string[] | null;
   /** The number of members that `hash` covers. */
   count: number;
 }
@@ -93,7 +94,8 @@ export class ValueHasher {
   copy: StateCopy | null = null;
   readonly #root: Visit;
   readonly #stack: Visit[];
-  readonly #visits = new ObjectMap<Visit>();
+  /** The hash of each object that is finished, and the visit of each that is not. Keeping all visits would take far more memory. */
+  readonly #known = new ObjectMap<number | Visit>();
   #stepsLeft = 0;
 
   constructor(value: unknown) {
@@ -136,10 +138,10 @@ export class ValueHasher {
       }
     }
     this.#stack.pop();
-    visit.depth = FINISHED;
     visit.hash = mix(visit.hash, visit.count);
-    visit.members = NO_MEMBERS;
-    visit.names = null;
+    if (visit.value !== null) {
+      this.#known.replace(visit.value, visit.hash);
+    }
     const parent = this.#stack.at(-1);
     if (parent !== undefined) {
       this.#add(parent, visit.hash);
@@ -167,18 +169,20 @@ export class ValueHasher {
    * Returns the hash of an object, or `null` after pushing it onto the stack because its members must be hashed first.
    */
   #object(value: object): number | null {
-    const known = this.#visits.get(value);
+    const known = this.#known.get(value);
     if (known !== undefined) {
-      return known.depth === FINISHED ? known.hash : mix(SEED.cycle, this.#stack.length - known.depth);
+      return typeof known === 'number' ? known : mix(SEED.cycle, this.#stack.length - known.depth);
     }
     const visit = this.#open(value);
-    const isLeaf = visit.depth === FINISHED;
-    const isWorthCaching = isLeaf || visit.members.length > FLAT_MEMBERS_MAX || visit.members.some(isObject);
-    if (isWorthCaching) {
-      this.#visits.add(value, visit);
-    }
-    if (isLeaf) {
+    if (visit.depth === FINISHED) {
+      this.#known.add(value, visit.hash);
       return visit.hash;
+    }
+    const isWorthCaching = visit.members.length > FLAT_MEMBERS_MAX || visit.members.some(isObject);
+    if (isWorthCaching) {
+      this.#known.add(value, visit);
+    } else {
+      visit.value = null;
     }
     this.#stack.push(visit);
     return null;

@@ -10,8 +10,8 @@ function objectOf(size: number): Record<string, number> {
 }
 
 function copyOf(value: object): StateCopy {
-  const copy = new StateCopy(() => undefined);
-  copy.add(value);
+  const copy = new StateCopy(value, { hold: assert.fail, bypassObstacle: null, onReleased: assert.fail });
+  copy.save(value);
   return copy;
 }
 

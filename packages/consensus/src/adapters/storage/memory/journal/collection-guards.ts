@@ -1,7 +1,7 @@
 /**
- * The *guards* of a `Map` or `Set`: own, non-enumerable methods that shadow those of its prototype. They tell a snapshot
- * which members `apply` is about to receive (`copy-on-write.ts`). In a typed application, they also return the views of
- * members, and pass each change to the journal. A proxy or another prototype would not do, because `isDeepStrictEqual`
+ * The *guards* of a `Map` or `Set`: own, non-enumerable methods that shadow those of its prototype. In a typed application,
+ * they return the views of members, and pass each change to the journal. If `apply` has no views, they tell a snapshot
+ * which members it is about to receive (`open-copies.ts`). A proxy or another prototype would not do, because `isDeepStrictEqual`
  * finds any two proxies of a `Map` equal, and compares prototypes.
  *
  * A guard must behave like the method that it shadows, because not every node has guards on the same collections.
@@ -10,6 +10,7 @@
 import { isObject } from '../state-containers.ts';
 import { accessTo, type Collection, type Tracked, trackedOf } from './access.ts';
 import { clear, has, isMap, keysOf, put, remove } from './containers.ts';
+import { beforeHandOut, watchesHandOuts } from './open-copies.ts';
 import { ViewIterator } from './view-iterator.ts';
 
 type Guard = (this: Collection, ...args: never[]) => unknown;
@@ -20,21 +21,6 @@ interface SetLike {
   readonly size: number;
   has(member: unknown): boolean;
   keys(): Iterator<unknown>;
-}
-
-/** A snapshot that must copy an object before `apply` receives it. */
-export interface OpenCopy {
-  add(value: object): void;
-}
-
-/** The open snapshots of the state while its `apply` is running. At other times it is empty, so queries copy nothing. */
-let copies: readonly OpenCopy[] = [];
-
-/** Makes the guards copy members for these snapshots. Returns the previous ones. */
-export function switchCopies(next: readonly OpenCopy[]): readonly OpenCopy[] {
-  const previous = copies;
-  copies = next;
-  return previous;
 }
 
 /**
@@ -69,9 +55,7 @@ function handOut(member: unknown, tracked: Tracked | undefined): unknown {
   if (!isObject(member)) {
     return member;
   }
-  for (const copy of copies) {
-    copy.add(member);
-  }
+  beforeHandOut(member);
   return tracked === undefined ? member : accessTo(tracked.owner).reach(member, tracked.owner);
 }
 
@@ -111,7 +95,7 @@ function removeAll(tracked: TrackedCollection, step: string, keys: Iterable<unkn
 function iterate(collection: Collection, native: () => Iterator<unknown>, isOfPairs: boolean): Iterator<unknown> {
   const tracked = viewedAs(collection);
   const inner = native.call(tracked?.original ?? collection);
-  if (tracked === undefined && copies.length === 0) {
+  if (tracked === undefined && !watchesHandOuts()) {
     return inner;
   }
   const handOutItem = (item: unknown): unknown => handOut(item, tracked);
@@ -262,8 +246,12 @@ export function removeGuards(map: Map<unknown, unknown>): void {
   }
 }
 
-/** Returns a member of `Map.prototype` that may hand out members without a guard, as a future version might add. */
-export function unknownMapMethod(): string | symbol | undefined {
+/** Describes a member of the class that may hand out members without a guard, as a future version might add. */
+export function unknownMethodOf(type: MapConstructor | SetConstructor): string | null {
+  const guards = type === Map ? MAP_GUARDS : SET_GUARDS;
   const harmless: readonly unknown[] = ['constructor', 'size', Symbol.toStringTag];
-  return Reflect.ownKeys(Map.prototype).find((name) => !MAP_GUARDS.has(name) && !harmless.includes(name));
+  const name = Reflect.ownKeys(type.prototype).find((each) => !guards.has(each) && !harmless.includes(each));
+  return name === undefined
+    ? null
+    : `${type.name}.prototype has a member '${String(name)}' that this release does not know`;
 }

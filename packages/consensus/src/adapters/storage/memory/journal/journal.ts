@@ -17,6 +17,7 @@ import { isObject } from '../state-containers.ts';
 import { type Access, hasViews, type Owner, switchAccess, trackedOfView } from './access.ts';
 import { copyThroughViews, withoutViews } from './copy-graph.ts';
 import { KeyOrders } from './key-orders.ts';
+import { withOriginals } from './open-copies.ts';
 import { IdleAccess, QueryAccess } from './read-only-access.ts';
 import { Transaction } from './transaction.ts';
 
@@ -85,7 +86,7 @@ export class Journal implements Owner {
     transaction.isBypass = true;
     const outer = switchAccess(transaction);
     try {
-      return change(state);
+      return withOriginals(() => change(state));
     } finally {
       switchAccess(outer);
       transaction.applyLocks();

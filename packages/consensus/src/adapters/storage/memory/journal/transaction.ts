@@ -14,6 +14,7 @@ import { assign, has, NONE, put, remove, spliceArray, valueAt } from './containe
 import { type CopyRules, GraphCopier, withoutViews } from './copy-graph.ts';
 import { FreshObjects } from './fresh-objects.ts';
 import type { KeyOrder, KeyOrders } from './key-orders.ts';
+import { beforeChange, onMoved } from './open-copies.ts';
 import { pathTo } from './state-path.ts';
 import { restoreLeaf, type SavedLeaf, ViewingAccess } from './viewing-access.ts';
 
@@ -48,11 +49,13 @@ export class Transaction extends ViewingAccess implements Changes, CopyRules {
     return this.#lastChange !== null;
   }
 
-  changesOf(): Changes {
+  changesOf({ original }: Tracked): Changes {
+    beforeChange(original);
     return this;
   }
 
   lock(view: LockedView): void {
+    beforeChange(view.original);
     this.#locks ??= new Set();
     this.#locks.add(view);
   }
@@ -254,6 +257,7 @@ export class Transaction extends ViewingAccess implements Changes, CopyRules {
     }
     const tracked = trackedOfView(value);
     if (tracked?.owner === this.#owner) {
+      onMoved(tracked.original);
       return tracked.original;
     }
     this.fresh ??= new FreshObjects();
@@ -261,8 +265,12 @@ export class Transaction extends ViewingAccess implements Changes, CopyRules {
     return value;
   }
 
-  isKept({ owner, view }: Tracked): boolean {
-    return owner === this.#owner && this.fresh?.has(view) !== true;
+  isKept({ owner, view, original }: Tracked): boolean {
+    const isOfState = owner === this.#owner && this.fresh?.has(view) !== true;
+    if (isOfState) {
+      onMoved(original);
+    }
+    return isOfState;
   }
 
   refuse(holder: object, what: string): never {

@@ -20,6 +20,7 @@ import { acceptsGuards, addGuards, hasGuards, TrackedCollection } from './collec
 import { appended, clear, emptyLike, entriesOf, isBinary, NONE, put } from './containers.ts';
 import type { FreshObjects } from './fresh-objects.ts';
 import { ObjectView } from './object-view.ts';
+import { beforeChange } from './open-copies.ts';
 
 /** A date, binary data, or an instance that is not plain data. It is its own view, because native code rejects proxies. */
 class TrackedLeaf implements Tracked {
@@ -114,6 +115,8 @@ export abstract class ViewingAccess implements Access {
     if (tracked instanceof ObjectView) {
       return tracked.lock?.isOutdated === true ? track(tracked.original, owner).view : tracked.view;
     }
+    // Without a proxy, an object can be changed unnoticed: nothing sees `Object.freeze(map)` or `bytes[0] = 1`.
+    beforeChange(tracked.original);
     if (tracked instanceof TrackedCollection) {
       return this.#viewOfCollection(tracked);
     }

@@ -6,9 +6,7 @@ import { test } from 'node:test';
 import { types } from 'node:util';
 import { TEST_SEED } from '../../../../../../../test/support/random.ts';
 import { SeededRandom } from '../../../../../../testing/src/seeded-random.ts';
-import { CopyOnWrite } from '../../../../../src/adapters/storage/memory/copy-on-write.ts';
 import { Journal } from '../../../../../src/adapters/storage/memory/journal/journal.ts';
-import { hashOfValue, ValueHasher } from '../../../../../src/adapters/storage/memory/value-hash.ts';
 import { initialState, isLeaf, isObject, RandomCommand, signature } from './random-commands.ts';
 
 const SEEDS = Number(process.env['JOURNAL_SEEDS'] ?? 100);
@@ -33,19 +31,6 @@ function copyOfModel(model: any): any {
     }
   }
   return copy;
-}
-
-/** Starts a snapshot. The returned function checks that it has seen no later change. */
-function startSnapshot(copyOnWrite: CopyOnWrite, state: unknown, where: string): () => void {
-  const expected = hashOfValue(state);
-  const copy = copyOnWrite.preserve(state);
-  assert.ok(typeof copy !== 'string');
-  return () => {
-    const hasher = new ValueHasher(state);
-    hasher.copy = copy;
-    assert.equal(hasher.run(Number.POSITIVE_INFINITY), expected, `${where}: a snapshot saw later changes`);
-    copy.release();
-  };
 }
 
 /** Returns false if a query was refused. */
@@ -78,24 +63,16 @@ function followModel(seed: number): void {
   const state = initialState();
   let model = initialState();
   const journal = new Journal(assert.fail);
-  const copyOnWrite = new CopyOnWrite();
-  const apply = copyOnWrite.guard((_state, run: () => boolean) => run());
-  let finishSnapshot = (): void => undefined;
   for (let number = 0; number < 40; number += 1) {
     const ending = random.pick(ENDINGS);
     const where = `seed ${seed}, command ${number}, which ${ending}`;
-    if (number % 8 === seed % 8) {
-      finishSnapshot();
-      finishSnapshot = startSnapshot(copyOnWrite, state, where);
-    }
     const [actual, expected] = [0, 1].map(() => new RandomCommand(seed * 1000 + number, mayFreeze));
     assert.ok(actual && expected);
     const isKept = ending === 'succeeds' || ending === 'bypasses';
     const saved = copyOfModel(model);
     expected.run(model, ending === 'is a query' ? 6 : 30);
     model = isKept ? model : saved;
-    const run = () => runOn(journal, state, actual, ending);
-    const hasRun = ending === 'is a query' ? run() : apply(state, run, undefined);
+    const hasRun = runOn(journal, state, actual, ending);
     if (hasRun) {
       assert.deepEqual(actual.seen, expected.seen, where);
     }
@@ -105,10 +82,9 @@ function followModel(seed: number): void {
       break;
     }
   }
-  finishSnapshot();
 }
 
-test('a state with a journal follows its model, beside snapshots', () => {
+test('a state with a journal follows its model', () => {
   for (let count = 0; count < SEEDS; count += 1) {
     followModel((TEST_SEED - 1) * SEEDS + count + 1);
   }
