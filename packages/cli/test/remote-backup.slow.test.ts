@@ -205,7 +205,7 @@ describe('backup without a directory', () => {
     const old = await mockNode(t, status, (response) => response.writeHead(404).end());
     assert.match((await runCommand(['status', ...old])).output, /^cluster version 6$/m);
     const { errors } = await runCommand(['backup', '--to', join(folder, 'backup'), ...old]);
-    assert.match(errors, /release 0\.9\.0 cannot send a backup.*pass its data directory/);
+    assert.match(errors, /:\d+: a node of release 0\.9\.0 cannot send a backup.*pass its data directory/);
   });
 });
 
