@@ -25,7 +25,7 @@ test('a host adds up the commands of its replicas by kind, and keeps the sums wh
   assert.deepEqual([counts(), usage().keyCount], [['shop sell 2 0', 'stall sell 1 0'], 3]);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   await sell('shop', 'secret-1');
-  assert.deepEqual([counts(), usage().keyCount], [['shop sell 2 0', 'stall sell 1 0'], 1]);
+  assert.deepEqual([counts(), usage().keyCount], [['shop sell 2 1', 'stall sell 1 0'], 1]);
   const text = prometheusText(host.parts.node.raft);
   assert.match(text, /^zlayer_consensus_command_calls_total{.*,kind="shop",command="sell",outcome="ok"} 2$/m);
   assert.doesNotMatch(text, /secret/);

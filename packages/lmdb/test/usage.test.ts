@@ -19,5 +19,5 @@ test('the status counts the commands and the idempotency keys of an application 
     await cluster.run(commands.sell(count, { idempotencyKey: String(count) }));
   }
   const { usage } = clusterStatus(raft);
-  assert.deepEqual([usage?.commands[0]?.calls, usage?.keyCount], [{ ok: 2, rejected: 1, failed: 0, repeated: 0 }, 3]);
+  assert.deepEqual([usage?.commands[0]?.calls, usage?.keyCount], [{ ok: 2, rejected: 1, failed: 0, repeated: 1 }, 3]);
 });

@@ -5,8 +5,8 @@ import { type Journal, readUnguarded } from '../../adapters/storage/memory/journ
 import { StorageError } from '../../base/errors.ts';
 import type { Clock } from '../../base/ports/clock.ts';
 import { systemClock } from '../../base/system/system-ports.ts';
+import type { CommandOutcome, CommandTallies, CommandTally } from '../../base/telemetry/command-tallies.ts';
 import type { AppHost, HandlerObserver } from '../../node/node-app.ts';
-import type { CommandOutcome, CommandTallies, CommandTally } from '../../node/telemetry/command-tallies.ts';
 import type { Context } from './context.ts';
 import type { GroupContext } from './handlers.ts';
 import type { AnyQuery, Registry } from './registry.ts';
@@ -60,20 +60,25 @@ export class HandlerRunner {
 
   /** Counts a call that did not run, because its idempotency key was known. */
   countRepeated(command: string): void {
-    this.#tallies?.get(command)?.add('repeated', 0);
+    const tally = this.#tallies?.get(command);
+    if (tally !== undefined) {
+      tally.calls.repeated += 1;
+    }
   }
 
   command(transaction: AppTransaction, call: CommandRequest, context: Context, rollsBack: boolean): AppResponse {
-    const startedMs = this.#clock.nowMs();
+    const tally = this.#tallies?.get(call.command);
+    const isTimed = rollsBack || tally?.maySkipTiming === false;
+    const startedMs = isTimed ? this.#clock.nowMs() : null;
     let outcome: CommandOutcome = 'failed';
     try {
       const response = this.#runInStore(transaction, call, context, rollsBack);
       outcome = isRejected(response) ? 'rejected' : 'ok';
       return response;
     } finally {
-      const durationMs = this.#clock.nowMs() - startedMs;
-      this.#tallies?.get(call.command)?.add(outcome, durationMs);
-      if (rollsBack) {
+      const durationMs = startedMs === null ? null : this.#clock.nowMs() - startedMs;
+      tally?.addRun(outcome, durationMs);
+      if (rollsBack && durationMs !== null) {
         this.#reportIfSlow('command', call.command, durationMs);
       }
     }

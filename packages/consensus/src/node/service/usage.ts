@@ -1,7 +1,7 @@
 /** What the application does with a node, for its status and its metrics. */
 
+import type { CommandUsage } from '../../base/telemetry/command-tallies.ts';
 import type { Runtime } from '../runtime/runtime.ts';
-import type { CommandUsage } from '../telemetry/command-tallies.ts';
 
 /** The commands, watches and idempotency keys on one node or host. */
 export interface Usage {

@@ -4,10 +4,10 @@
 
 import type { Clock } from '../../base/ports/clock.ts';
 import type { Logger, Observer } from '../../base/ports/telemetry.ts';
+import { CommandTallies } from '../../base/telemetry/command-tallies.ts';
 import type { Events, NodeEvent } from '../../base/telemetry/events.ts';
 import { Histogram } from '../../base/telemetry/histogram.ts';
 import type { NodeId } from '../../core/ids.ts';
-import { CommandTallies } from './command-tallies.ts';
 import { type EventSource, lineOf } from './event-messages.ts';
 
 /** Receives each duration as it is measured, in ms. */

@@ -50,7 +50,7 @@ for (const name of ['sell', 'scan'] as const) {
     await cluster.run(Promise.allSettled([call(3), call(-40), call(0), call(7, { idempotencyKey: 'a' })]));
     await cluster.run(call(7, { idempotencyKey: 'a' }));
     await cluster.advance(1000);
-    const calls = { ok: 2, rejected: 1, failed: 1, repeated: 0 };
+    const calls = { ok: 2, rejected: 1, failed: 1, repeated: 1 };
     for (const id of [1, 2, 3]) {
       const { totalMs = 0, maxMs = 0, ...others } = commandOf(cluster.node(id), name) ?? {};
       assert.deepEqual([others, Math.round(totalMs), Math.round(maxMs)], [{ name, kind: null, calls }, 50, 40]);
@@ -58,6 +58,19 @@ for (const name of ['sell', 'scan'] as const) {
     }
   });
 }
+
+test('the time of a very short command without rollback is estimated, and exact once it has become slow', async () => {
+  const { cluster, node } = await start(1);
+  const scan = (count: number, durationMs: number) =>
+    cluster.run(Promise.all(Array.from({ length: count }, () => node.commands.scan(durationMs))));
+  const totalMs = () => commandOf(node, 'scan')?.totalMs.toFixed(3);
+  await scan(1006, 0.001);
+  assert.deepEqual([commandOf(node, 'scan')?.calls.ok, totalMs()], [1006, '1.000']);
+  await scan(1, 0.001);
+  assert.equal(totalMs(), '1.007');
+  await scan(8, 10);
+  assert.equal(totalMs(), '81.007');
+});
 
 test('the command of a timer is counted, and the replay after a restart is not', async () => {
   const { cluster, node } = await start(1);
