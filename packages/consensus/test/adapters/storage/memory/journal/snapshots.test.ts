@@ -212,15 +212,20 @@ test('commands wait for a snapshot if Set.prototype has an unknown method', asyn
   await Promise.all([snapshot.close(), applied]);
 });
 
-test('a snapshot rests between its chunks only while requests are applied', async () => {
+test('a snapshot rests only while requests are applied, and at most twice as long as it works', async () => {
   const time = new FakeTime();
-  const bulk = () => Array.from({ length: 10 }, () => new Uint8Array(64 * 1024));
+  const bulk = () => Array.from({ length: 70 }, () => new Uint8Array(64 * 1024));
   const { driven, call } = await scripted(bulk, { clock: time, timers: time });
-  await time.run(driven.bytes());
-  assert.equal(time.nowMs(), 0);
-  const { readChunk, readAll } = await driven.snapshot();
-  await time.run(readChunk());
-  await call(() => 1);
-  await time.run(readAll());
-  assert.equal(time.nowMs(), 3);
+  const restedMs = async (afterChunk: () => unknown): Promise<number> => {
+    const { readChunk, snapshot } = await driven.snapshot();
+    const startedMs = time.nowMs();
+    for (let count = 0; count <= 12; count += 1) {
+      await time.run(readChunk());
+      time.spend(0.5);
+      await afterChunk();
+    }
+    await snapshot.close();
+    return time.nowMs() - startedMs - 6.5;
+  };
+  assert.deepEqual([await restedMs(() => null), await restedMs(() => call(() => 1))], [0, 12]);
 });
