@@ -13,7 +13,11 @@ interface CliOptions {
   readonly signal: AbortSignal;
 }
 
-const SIGNAL_EXIT_CODES = { SIGHUP: EXIT_CODES.hungUp, SIGINT: EXIT_CODES.interrupted, SIGTERM: EXIT_CODES.terminated };
+const SIGNAL_EXIT_CODES: Readonly<Record<'SIGHUP' | 'SIGINT' | 'SIGTERM', number>> = {
+  SIGHUP: EXIT_CODES.hungUp,
+  SIGINT: EXIT_CODES.interrupted,
+  SIGTERM: EXIT_CODES.terminated,
+};
 
 /** The process received a signal. */
 export class InterruptedError extends Error {

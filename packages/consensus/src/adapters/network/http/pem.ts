@@ -12,15 +12,15 @@ const PEM_FILE_BYTES_MAX = 1024 * 1024;
 
 const CERTIFICATE = /^(TRUSTED |X509 )?CERTIFICATE$/;
 
+type PemUse = 'ca' | 'cert' | 'key' | 'publicKey';
+
 /** For each use of a text, the labels of the blocks that count. One file may serve several uses. */
-const USES = {
+const USES: Readonly<Record<PemUse, { readonly labels: RegExp; readonly noun: string }>> = {
   ca: { labels: CERTIFICATE, noun: 'certificate' },
   cert: { labels: CERTIFICATE, noun: 'certificate' },
   key: { labels: /PRIVATE KEY$/, noun: 'private key' },
   publicKey: { labels: /(KEY|CERTIFICATE)$/, noun: 'public key' },
-} as const;
-
-type PemUse = keyof typeof USES;
+};
 
 /** The headers are those of a key that is encrypted in the traditional format. */
 const BLOCK =

@@ -5,7 +5,7 @@ import { readCredentialFile } from './credential-file.ts';
 export const TOKEN_LENGTH_MIN = 16;
 
 /** Matches visible ASCII, which a header value requires. */
-export const TOKEN = /^[\x21-\x7e]+$/;
+export const TOKEN: RegExp = /^[\x21-\x7e]+$/;
 
 const TOKEN_FILE_BYTES_MAX = 65_536;
 
