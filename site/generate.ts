@@ -1,10 +1,14 @@
 /** Writes the pages that are derived from the code. It runs before VitePress. */
-import { rmSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { readHelpTexts } from '../test/docs/help.ts';
 import { generateApiReference } from './src/api-reference.ts';
-import { GENERATED, ROOT } from './src/pages.ts';
+import { GENERATED, HELP_FILE, ROOT } from './src/pages.ts';
 import { generateSourcePages } from './src/source-pages.ts';
 
 rmSync(join(ROOT, GENERATED), { recursive: true, force: true });
 generateSourcePages();
 await generateApiReference();
+
+const helps = [...(await readHelpTexts())].map(([name, text]) => `### ${name}\n\n\`\`\`text\n${text}\`\`\``);
+writeFileSync(join(ROOT, HELP_FILE), ['## Help texts', ...helps].join('\n\n'));

@@ -1,10 +1,14 @@
 /** The content that the site shows in place of a comment such as `<!-- site: errors -->`, which GitHub hides. */
 
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/base/config.ts';
 import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
+import { HELP_FILE, ROOT } from './pages.ts';
 
 const INSERTIONS: ReadonlyMap<string, string> = new Map([
   ['errors', tableOf('| code | retry |', ERROR_CODES)],
+  ['help', readFileSync(join(ROOT, HELP_FILE), 'utf8')],
   ['options', tableOf('| field | default |', DEFAULT_CONFIG)],
   ['playground', '<ClientOnly><Playground /></ClientOnly>'],
 ]);

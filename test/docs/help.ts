@@ -1,4 +1,4 @@
-/** The help texts of `zlayer-consensus`, for the tests of the documents. */
+/** The help texts of `zlayer-consensus`, for the site and the tests of the documents. */
 
 import type { Command } from 'commander';
 import { Context } from '../../packages/cli/src/context.ts';
