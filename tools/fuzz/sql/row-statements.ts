@@ -41,7 +41,7 @@ export function rowChange(terms: Terms): string {
 
 /**
  * Changes how a full-text index ranks its rows. It must not be rolled back, because the connection would keep the
- * setting (findings/sqlite-fts5-keeps-rolled-back-rank.sh).
+ * setting: FTS5 does not discard its cached `rank` on a rollback.
  */
 export function rankChange(terms: Terms): string {
   const { name } = terms.relation('fts5');
