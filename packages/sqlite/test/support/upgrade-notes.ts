@@ -1,5 +1,5 @@
 /**
- * Follows "Upgrading SQLite migrations" in `git show c0dbb7cc:docs/operations/upgrading.md` on databases that release
+ * Follows the steps for SQLite migrations in docs/operations/upgrading.md on databases that release
  * 0.5.0 has written. Each must take its next migration with every file run once, or be refused unchanged until the remedy
  * has been applied.
  */
