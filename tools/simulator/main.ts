@@ -9,7 +9,6 @@ import { type SeedSummary, summaryOf } from './cli/run-guarded.ts';
 import { runSeeds } from './cli/run-seeds.ts';
 import { RunTotals } from './cli/run-totals.ts';
 import { parseArguments, type SimArguments } from './cli/sim-arguments.ts';
-import { hasSchedule } from './run/sim-options.ts';
 
 /** The more certainly a failure indicates a bug in the library, the lower its code. */
 const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3, gaps: 5 } as const;
@@ -98,9 +97,7 @@ class Session {
       print(`timeline: ${timelineFile}`);
     }
     print(`replay:   ${replayCommand(this.#args, seed)}`);
-    if (hasSchedule(this.#args.options.workload)) {
-      print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
-    }
+    print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
   }
 
   #json(): object {

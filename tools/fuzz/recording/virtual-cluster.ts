@@ -1,6 +1,5 @@
 /** Complete nodes in virtual time, with in-memory disks and an application that uses every kind of plain data. */
 
-import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { FileLogStore } from '../../../packages/consensus/src/adapters/storage/wal/file-log-store.ts';
@@ -9,13 +8,11 @@ import type { Network } from '../../../packages/consensus/src/base/ports/network
 import { msgpackCodec } from '../../../packages/consensus/src/codec/value/msgpack-codec.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
-import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
-import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
-import { addressOf, VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
-import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { spawn } from '../../../packages/testing/src/simulated/sim-machine.ts';
 
 export interface SampleRequest {
   readonly key: string;
@@ -98,15 +95,11 @@ export class VirtualCluster {
 
   constructor(random: SeededRandom) {
     this.#random = random;
-    const ignore = (): void => undefined;
     this.network = new VirtualNetwork({
       timeline: this.time.timeline,
       random: random.fork('network'),
       latencyMaxMs: 1,
       detectionMaxMs: 10,
-      onSend: ignore,
-      onArrive: ignore,
-      onEvent: ignore,
     });
   }
 
@@ -116,10 +109,7 @@ export class VirtualCluster {
     fileSystem: MemFileSystem,
     { codec, wrap }: { readonly codec: Codec<SampleRequest, unknown>; readonly wrap: (network: Network) => Network },
   ): Promise<SampleNode> {
-    const addr = addressOf(nodeId);
-    const { timeline } = this.time;
-    const onSettled = (): void => this.time.checkWaits();
-    const process = new SimProcess({ timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    const { process, transport, builder } = spawn(this.network, nodeId, { onSettled: () => this.time.checkWaits() });
     const logStore = new FileLogStore({
       directory: LOG_DIRECTORY,
       segmentBytes: SEGMENT_BYTES,
@@ -137,16 +127,10 @@ export class VirtualCluster {
       clock: process,
       timers: process,
     });
-    const built = new ConsensusNodeBuilder<SampleRequest, unknown>(nodeId, addr)
+    const built = builder<SampleRequest, unknown>(this.#random.fork(`node-${nodeId}`))
       .withConfig(CONFIG)
       .withCodec(codec)
-      .withPorts({ clock: process, timers: process, random: this.#random.fork(`node-${nodeId}`) })
-      .withLogger(SILENT_LOGGER)
-      .buildWith(
-        { logStore, snapshotStore },
-        stateMachine,
-        wrap(new SimTransport({ network: this.network, process, nodeId, addr, maxInFlight: 1000 })),
-      );
+      .buildWith({ logStore, snapshotStore }, stateMachine, wrap(transport));
     return await this.wait(built);
   }
 

@@ -11,9 +11,10 @@ import {
   DEFAULT_DURATION_MS,
   type SimOptions,
   type SimResult,
-  unscheduledResult,
+  scriptedResult,
   type Verdict,
 } from '../run/sim-options.ts';
+import { ScriptedFaults } from '../schedule/scripted-faults.ts';
 import { drawSettings, type SimSettings } from '../settings.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
@@ -43,6 +44,7 @@ class AppRun {
   readonly #settings: SimSettings;
   readonly #unitMs: number;
   readonly #trace: Trace;
+  readonly #faults: ScriptedFaults;
   readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
   readonly #situations = new Tally([...APP_SITUATIONS, ...CLOCK_SITUATIONS]);
   #wrongClock: WrongClock | null = null;
@@ -58,6 +60,7 @@ class AppRun {
     const drawnNodes = this.#random.pick([1, 3, 3, 3, 5]);
     this.#settings = drawSettings(this.#random.fork('settings'), options.nodes ?? drawnNodes);
     this.#unitMs = this.#settings.config.electionTimeoutMaxMs ?? 0;
+    this.#faults = new ScriptedFaults(options.schedule, () => this.#nowMs);
     this.#trace = new Trace(() => this.#nowMs, options.trace ?? null);
   }
 
@@ -92,7 +95,9 @@ class AppRun {
         setError,
         onViolation,
       });
-      this.#wrongClock.setWrong();
+      if (this.#faults.occurs('wrong clock', true)) {
+        this.#wrongClock.setWrong();
+      }
     }
     try {
       while (this.#nowMs < durationMs && this.#verdict === null) {
@@ -105,7 +110,11 @@ class AppRun {
       this.#end({ outcome: 'liveness', property: 'timers fire and effects complete', message: String(error) });
     }
     const run = { atMs: this.#nowMs, hash: this.#trace.hash, nodes: this.#settings.nodes, counts: this.#counts };
-    return unscheduledResult(this.#options, this.#verdict, { ...run, situations: situations.counts });
+    return scriptedResult(this.#options, this.#verdict, {
+      ...run,
+      schedule: this.#faults.items,
+      situations: situations.counts,
+    });
   }
 
   /** Sets, replaces and cancels timers, and makes transfers, through random nodes, except the one that is `down`. */
@@ -140,7 +149,8 @@ class AppRun {
   }
 
   async #clockFault(cluster: Cluster, clock: WrongClock): Promise<void> {
-    const fault = this.#random.weighted({ none: 3, change: 3, quiet: 2, outage: 2 });
+    const drawn = this.#random.weighted({ none: 3, change: 3, quiet: 2, outage: 2 });
+    const fault = this.#faults.at('clock fault', drawn === 'none' ? null : drawn) ?? 'none';
     this.#trace.line(null, `clock fault: ${fault}`);
     if (fault === 'change') {
       clock.change();
@@ -175,8 +185,17 @@ class AppRun {
 
   async #fault(cluster: Cluster): Promise<void> {
     const random = this.#random;
-    const node = random.chance(0.75) ? await cluster.leader() : cluster.node(random.pick(cluster.ids));
-    const [id, fault, forMs] = [node.nodeId, random.pick(FAULTS), random.between(0.1, 2) * this.#unitMs];
+    const drawn = this.#faults.at('fault', {
+      target: random.chance(0.75) ? ('leader' as const) : random.pick(cluster.ids),
+      name: random.pick(FAULTS),
+      forMs: random.between(0.1, 2) * this.#unitMs,
+    });
+    if (drawn === null) {
+      return;
+    }
+    const { target, name: fault, forMs } = drawn;
+    const node = target === 'leader' ? await cluster.leader() : cluster.node(target);
+    const id = node.nodeId;
     this.#trace.note(FAULTS.indexOf(fault), id, node.metrics().lastLogIndex);
     this.#trace.line(id, `${fault} for ${Math.round(forMs)} ms`);
     this.#checkRunning(cluster);

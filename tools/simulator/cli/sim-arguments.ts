@@ -3,8 +3,8 @@
 import { readFileSync } from 'node:fs';
 import { Option } from 'commander';
 import { createCommand, decimal, integer, UsageError } from '../../shared/command.ts';
-import { DEFAULT_DURATION_MS, hasSchedule, type SimOptions, WORKLOADS, type Workload } from '../run/sim-options.ts';
-import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
+import { DEFAULT_DURATION_MS, isScripted, type SimOptions, WORKLOADS, type Workload } from '../run/sim-options.ts';
+import { checkQuorumLeft, checkWorkload, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
 import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
 import { LONG_RUN_MINUTES } from './run-totals.ts';
 
@@ -92,6 +92,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   const file = values.schedule === undefined ? null : readSchedule(values.schedule);
   const nodes = values.nodes ?? file?.nodes;
   const schedule = file === null ? undefined : parseSchedule(file.items);
+  checkWorkload(schedule, values.workload);
   if (schedule !== undefined && nodes !== undefined) {
     checkQuorumLeft(schedule, nodes);
   }
@@ -120,8 +121,8 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
 }
 
 function checkWorkloadOptions(options: Options): void {
-  for (const name of ['faults', 'intensity', 'schedule', 'linearizability', 'shrink'] as const) {
-    if (options[name] !== undefined && !hasSchedule(options.workload)) {
+  for (const name of ['faults', 'intensity', 'linearizability'] as const) {
+    if (options[name] !== undefined && isScripted(options.workload)) {
       throw new UsageError(`the workload ${options.workload} does not support --${name}`);
     }
   }

@@ -1,19 +1,18 @@
 /** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
 
 import assert from 'node:assert/strict';
-import { ConsensusNodeBuilder, FailedRequest, type LogIndex, type NodeId } from 'zlayer-consensus';
+import { FailedRequest, type LogIndex, type NodeId } from 'zlayer-consensus';
 import type { Command } from 'zlayer-consensus/ports';
-import { guardLogger } from 'zlayer-consensus/toolkit';
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { type Coordination, coordinate } from '../../../packages/coordination/src/client/coordination.ts';
 import type { Request, Response } from '../../../packages/coordination/src/core/requests.ts';
 import type { CoordinationStateMachine } from '../../../packages/coordination/src/state-machine/coordination-state-machine.ts';
 import { memoryStateMachine } from '../../../packages/coordination/src/state-machine/memory-state-machine.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
-import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
 import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
-import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
-import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import { SimMachine, type Spawned } from '../../../packages/testing/src/simulated/sim-machine.ts';
+import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Tally } from '../tally.ts';
 
 export const MEMBER_SITUATIONS = [
@@ -54,60 +53,30 @@ const CONFIG = {
   snapshotLogsSinceLast: 200,
   maxInSnapshotLogToKeep: 20,
 };
-const SILENT = guardLogger(undefined);
 const RETAINED_REVISIONS = 100;
 
-export class Member {
-  readonly id: NodeId;
+export class Member extends SimMachine {
   readonly #deps: MemberDeps;
-  readonly #disk: SimDisk;
-  #starts = 0;
-  #process: SimProcess | null = null;
-  #transport: SimTransport | null = null;
 
   constructor(id: NodeId, deps: MemberDeps) {
-    this.id = id;
+    super(id, deps.network, new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 }));
     this.#deps = deps;
-    this.#disk = new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 });
-  }
-
-  /** `null` while the member is down. */
-  get process(): SimProcess | null {
-    return this.#process;
   }
 
   start(): void {
-    const { network, random, onFailed } = this.#deps;
-    this.#starts += 1;
-    const incarnation = random.fork(`incarnation-${this.#starts}`);
-    const { timeline } = network;
-    const rate = incarnation.between(0.97, 1.03);
-    const process = new SimProcess({ timeline, onSettled: () => undefined, startMs: 0, rate, wallOffsetMs: 0 });
-    this.#process = process;
-    this.#run(process, incarnation).catch(onFailed);
-  }
-
-  /** Simulates a power failure. */
-  crash(): void {
-    this.#process?.kill();
-    this.#transport?.crash();
-    this.#process = null;
-    this.#disk.crash();
+    const random = this.#deps.random.fork(`incarnation-${this.incarnation + 1}`);
+    this.#run(this.boot({ rate: random.between(0.97, 1.03) }), random).catch(this.#deps.onFailed);
   }
 
   /** Never resolves if the process is killed first. */
-  async #run(process: SimProcess, random: SeededRandom): Promise<void> {
-    const { network, peers, situations, onUp } = this.#deps;
+  async #run({ process, transport, builder }: Spawned, random: SeededRandom): Promise<void> {
+    const { peers, situations, onUp } = this.#deps;
     const { id } = this;
     const ports = { clock: process, timers: process, random };
-    const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
-    this.#transport = transport;
     const state = this.#watched(memoryStateMachine(ports), process);
-    const node = await new ConsensusNodeBuilder<Request, Response>(id, addressOf(id))
+    const node = await builder<Request, Response>(random)
       .withConfig(CONFIG)
-      .withPorts(ports)
-      .withLogger(SILENT)
-      .buildWith(this.#disk.openStores(process), state, transport);
+      .buildWith(this.simDisk.openStores(process), state, transport);
     node.raft.runtime.env.events.listen(({ type }) =>
       situations.count('snapshot installed', type === 'snapshot-installed'),
     );
@@ -121,7 +90,7 @@ export class Member {
         ...ports,
         retainedRevisions: RETAINED_REVISIONS,
         retainedMs: 1000,
-        logger: SILENT,
+        logger: SILENT_LOGGER,
       }),
     });
   }

@@ -15,9 +15,10 @@ import {
   DEFAULT_DURATION_MS,
   type SimOptions,
   type SimResult,
-  unscheduledResult,
+  scriptedResult,
   type Verdict,
 } from '../run/sim-options.ts';
+import { ScriptedFaults } from '../schedule/scripted-faults.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 import { lease, lock, permit, read, request, swap, watch } from './clients.ts';
@@ -29,12 +30,21 @@ const FAULTS = ['crash', 'partition', 'stall', 'clock rate', 'clock jump', 'no f
 const WATCHES_PER_MEMBER = 3;
 const FAULT_INTERVAL_MS = 500;
 const HOUR_MS = 3_600_000;
+/** Draws the duration of a fault, the new rate of a clock, or the size of its jump. */
+const AMOUNTS = {
+  crash: () => 0,
+  partition: (random: Random) => random.below(6000),
+  stall: (random: Random) => random.below(5000),
+  'clock rate': (random: Random) => 0.97 + random.below(7) / 100,
+  'clock jump': (random: Random) => random.below(3) * HOUR_MS - HOUR_MS,
+};
 /** Enough time for elections, for the leases of crashed holders to expire, and for slow readers. */
 const RECOVERY_MS = 60_000;
 
 export class CoordinationRun {
   readonly #options: SimOptions;
   readonly #trace: Trace;
+  readonly #faults: ScriptedFaults;
   readonly #oracle = new Oracle();
   readonly #holders = new Holders();
   readonly #situations = new Tally(MEMBER_SITUATIONS);
@@ -51,19 +61,16 @@ export class CoordinationRun {
     const { seed, nodes = 3, trace = null } = options;
     const ids = Array.from({ length: nodes }, (_, position) => position + 1);
     this.#options = options;
+    this.#faults = new ScriptedFaults(options.schedule, () => this.#timeline.nowMs);
     this.#trace = new Trace(() => this.#timeline.nowMs, trace);
     this.#random = new Random(seed);
     const random = new SeededRandom(`coordination-${seed}`);
-    const ignore = (): void => undefined;
     this.#network = new VirtualNetwork({
       timeline: this.#timeline,
       random: random.fork('network'),
       latencyMaxMs: 5,
       detectionMaxMs: 100,
       goneHintRate: random.fork('hints').pick([0, 1]),
-      onSend: ignore,
-      onArrive: ignore,
-      onEvent: ignore,
     });
     this.#watches = new Map(ids.map((id) => [id, Array.from({ length: WATCHES_PER_MEMBER }, () => this.#newWatch())]));
     this.#members = ids.map((id) => {
@@ -88,10 +95,11 @@ export class CoordinationRun {
     const { durationMs = DEFAULT_DURATION_MS } = this.#options;
     await this.#script(durationMs).catch((error: unknown) => this.#fail(error, 'liveness'));
     const nodes = this.#members.length;
-    return unscheduledResult(this.#options, this.#failure, {
+    return scriptedResult(this.#options, this.#failure, {
       atMs: this.#timeline.nowMs,
       hash: this.#trace.hash,
       nodes,
+      schedule: this.#faults.items,
       counts: { ok: 0, failed: 0, unknown: 0, committed: 0, starts: nodes + this.#crashes, terms: 0, memberships: 1 },
       situations: {
         crashes: this.#crashes,
@@ -108,7 +116,7 @@ export class CoordinationRun {
     }
     while (this.#timeline.nowMs < faultyMs) {
       await this.#pass(this.#random.below(2 * FAULT_INTERVAL_MS));
-      this.#injectFault();
+      this.#step();
     }
     this.#network.heal();
     for (const member of this.#members) {
@@ -142,39 +150,40 @@ export class CoordinationRun {
     }
   }
 
-  #injectFault(): void {
-    const random = this.#random;
-    const member = random.pick(this.#members as readonly [Member, ...Member[]]);
-    const { process } = member;
-    if (process === null) {
+  /** Restarts a random member if it is down, and otherwise draws a fault for it. */
+  #step(): void {
+    const member = this.#random.pick(this.#members as readonly [Member, ...Member[]]);
+    const name = member.process === null ? 'no fault' : this.#random.pick(FAULTS);
+    if (member.process === null) {
       member.start();
+    }
+    const drawn = name === 'no fault' ? null : { name, id: member.id, amount: AMOUNTS[name](this.#random) };
+    const fault = this.#faults.at('fault', drawn);
+    if (fault !== null) {
+      this.#inject(fault.name, fault.id, fault.amount);
+    }
+  }
+
+  #inject(fault: keyof typeof AMOUNTS, id: number, amount: number): void {
+    const member = this.#members[id - 1];
+    const process = member?.process ?? null;
+    if (process === null) {
       return;
     }
-    const fault = random.pick(FAULTS);
-    this.#trace.line(member.id, fault);
-    switch (fault) {
-      case 'crash':
-        this.#holders.beforeCrash(process);
-        member.crash();
-        this.#crashes += 1;
-        break;
-      case 'partition': {
-        const applies = (from: number, to: number): boolean => (from === member.id) !== (to === member.id);
-        const heal = this.#network.add({ applies, condition: { isCut: true } });
-        this.#timeline.after(random.below(6000), heal);
-        break;
-      }
-      case 'stall':
-        process.stall(random.below(5000));
-        break;
-      case 'clock rate':
-        process.setRate(0.97 + random.below(7) / 100);
-        break;
-      case 'clock jump':
-        process.jumpWallClock(random.below(3) * HOUR_MS - HOUR_MS);
-        break;
-      case 'no fault':
-        break;
+    this.#trace.line(id, fault);
+    if (fault === 'crash') {
+      this.#holders.beforeCrash(process);
+      member?.kill();
+      this.#crashes += 1;
+    } else if (fault === 'partition') {
+      const applies = (from: number, to: number): boolean => (from === id) !== (to === id);
+      this.#timeline.after(amount, this.#network.add({ applies, condition: { isCut: true } }));
+    } else if (fault === 'stall') {
+      process.stall(amount);
+    } else if (fault === 'clock rate') {
+      process.setRate(amount);
+    } else {
+      process.jumpWallClock(amount);
     }
   }
 

@@ -1,6 +1,5 @@
 /** One machine of the workload `deploy`: a disk, and at most one process that runs some release. */
 
-import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import type { NodeConfig } from '../../../packages/consensus/src/base/config.ts';
 import { ACCEPT_REPLAY_VARIABLE, ReplayDiffersError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeStorage } from '../../../packages/consensus/src/base/ports/node-storage.ts';
@@ -10,12 +9,10 @@ import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
 import type { Verdict } from '../../../packages/consensus/src/base/verdict.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
-import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
-import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
-import { addressOf, type VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
-import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { SimMachine } from '../../../packages/testing/src/simulated/sim-machine.ts';
 import type { Billing } from './releases.ts';
 import { billing, type Ledger, type Release } from './releases.ts';
 import { VerdictOracle } from './verdict-oracle.ts';
@@ -49,59 +46,40 @@ export interface Running {
   readonly charges: ReadonlyMap<number, Charge>;
 }
 
-export class DeployMachine {
-  readonly id: NodeId;
+export class DeployMachine extends SimMachine {
   readonly oracle: VerdictOracle;
   release: Release;
   running: Running | null = null;
   readonly #deps: DeployMachineDeps;
-  readonly #disk: SimDisk;
-  #starts = 0;
   #hasCrashed = false;
   #verdict: Verdict | null = null;
-  #kill: (() => void) | null = null;
 
   constructor(id: NodeId, release: Release, deps: DeployMachineDeps) {
-    this.id = id;
+    super(id, deps.network, new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 }));
     this.release = release;
     this.oracle = new VerdictOracle(id, deps.onViolation);
     this.#deps = deps;
-    this.#disk = new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 });
   }
 
   has(code: HealthCode): boolean {
     return this.running?.node.health().reasons.some((reason) => reason.code === code) === true;
   }
 
-  /** Adds latency to every sync; 0 removes it. */
-  slowDownSyncs(extraMs: number): void {
-    this.#disk.conditions.slowDown(extraMs);
-  }
-
   /** Starts `release`. Resolves with the error if the start is refused. */
   async start(override: string = ''): Promise<ReplayDiffersError | null> {
     const { network, random, config, isApp, onEvent } = this.#deps;
     const { timeline } = network;
-    const addr = addressOf(this.id);
-    const own = new SimProcess({ timeline, onSettled: () => this.#onSettled(), startMs: 0, rate: 1, wallOffsetMs: 0 });
-    const transport = new SimTransport({ network, process: own, nodeId: this.id, addr, maxInFlight: 1000 });
+    const { process: own, transport, builder } = this.boot({ onSettled: () => this.#onSettled() });
     const charges = new Map<number, Charge>();
     const { stateMachine, attach } = billing(this.release, isApp, own, (id, fee, index) =>
       charges.set(id, { fee, index, atMs: timeline.nowMs }),
     );
-    this.#starts += 1;
-    this.#kill = () => {
-      own.kill();
-      transport.crash();
-    };
     // The runs in one process do not overlap, and a value accepts only the replay that it was made for.
     process.env[ACCEPT_REPLAY_VARIABLE] = override;
     try {
-      const node = await new ConsensusNodeBuilder(this.id, addr)
+      const node = await builder(random.fork(`life-${this.incarnation}`))
         .withConfig(withTuning(config))
-        .withPorts({ clock: own, timers: own, random: random.fork(`life-${this.#starts}`) })
-        .withLogger(SILENT_LOGGER)
-        .buildWith(this.#watch(this.#disk.openStores(own), stateMachine), stateMachine, transport);
+        .buildWith(this.#watch(this.simDisk.openStores(own), stateMachine), stateMachine, transport);
       node.raft.runtime.env.events.listen((event) => {
         if (event.type === 'snapshot-installed' || this.has('STATE_DIVERGED')) {
           charges.clear();
@@ -131,11 +109,9 @@ export class DeployMachine {
   /** Ends the process. A power cut may lose writes that were not synced. */
   end(mayCutPower: boolean): void {
     this.#hasCrashed = this.running?.node.signal.aborted !== true;
-    this.#kill?.();
-    this.#kill = null;
+    this.kill(mayCutPower);
     this.running = null;
     this.#verdict = null;
-    this.#disk.crash(mayCutPower);
   }
 
   #onSettled(): void {

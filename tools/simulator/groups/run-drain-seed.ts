@@ -76,9 +76,13 @@ class DrainRun {
     bank.keepWriting(50, callers.signal);
     for (let count = 0; count < DRAIN_COUNT; count += 1) {
       const id = random.pick(hosts.ids);
-      const low = random.shuffle(hosts.ids).slice(0, random.pick([0, 1, 1, 2]));
-      const down = random.chance(0.2) ? [random.pick(hosts.ids.filter((other) => other !== id))] : [];
-      const lagging = hasLag ? [random.pick(hosts.ids)] : [];
+      const others = hosts.ids.filter((other) => other !== id);
+      const hostsWith = (fault: string, drawn: NodeId[]): NodeId[] =>
+        bank.faults.at(fault, drawn.length > 0 ? drawn : null) ?? [];
+      const low = hostsWith('low disks', random.shuffle(hosts.ids).slice(0, random.pick([0, 1, 1, 2])));
+      // A given schedule may name the host that is drained.
+      const down = hostsWith('down', random.chance(0.2) ? [random.pick(others)] : []).filter((each) => each !== id);
+      const lagging = hostsWith('lag', hasLag ? [random.pick(hosts.ids)] : []);
       const [catchUp] = lagging.map((each) => withhold(hosts.host(each), WITHHELD));
       await this.#impose({ low, down });
       const failure = await this.#drain(id, { low, down, lagging });
@@ -160,7 +164,7 @@ class DrainRun {
       'stop beside a fault',
       [...faults.low, ...faults.down].some((other) => other !== id),
     );
-    await (this.#random.chance(0.5) ? hosts.stop(id) : hosts.crash(id, false));
+    await (this.#bank.faults.occurs('kill', !this.#random.chance(0.5)) ? hosts.crash(id, false) : hosts.stop(id));
     await hosts.advance(SETTLE_MS);
     const remaining = await this.#writableOf(writable, faults);
     const message = `of [${writable}], only [${remaining}] take writes after the stop of ${subject}`;

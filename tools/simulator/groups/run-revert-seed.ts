@@ -17,7 +17,8 @@ import {
 } from '../../../packages/groups/test/support/reverts.ts';
 import { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { type SimOptions, type SimResult, unscheduledResult, type Verdict } from '../run/sim-options.ts';
+import { type SimOptions, type SimResult, scriptedResult, type Verdict } from '../run/sim-options.ts';
+import { ScriptedFaults } from '../schedule/scripted-faults.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 
@@ -48,7 +49,9 @@ const SITUATIONS = [
 
 export async function runRevertSeed(options: SimOptions): Promise<SimResult> {
   const random = new SeededRandom(`revert-seed-${options.seed}`);
-  const oldHosts = new Set<NodeId>(random.chance(0.4) ? [2, 3] : []);
+  let nowMs = (): number => 0;
+  const faults = new ScriptedFaults(options.schedule, () => nowMs());
+  const oldHosts = new Set<NodeId>(faults.occurs('old hosts', random.chance(0.4)) ? [2, 3] : []);
   const hosts = await TestHosts.start({
     kinds: cartKinds((key, items) => run.checkKey(key, items, 'a replica')),
     seed: options.seed,
@@ -57,7 +60,8 @@ export async function runRevertSeed(options: SimOptions): Promise<SimResult> {
     config: CONFIG,
     makeTransport: besideOldHosts(oldHosts),
   });
-  const run: RevertRun = new RevertRun(options, hosts, random);
+  nowMs = () => hosts.nowMs;
+  const run: RevertRun = new RevertRun(options, hosts, random, faults);
   return await run.run(() => oldHosts.clear());
 }
 
@@ -88,6 +92,7 @@ class RevertRun {
   readonly #hosts: TestHosts<CartKinds>;
   readonly #random: SeededRandom;
   readonly #trace: Trace;
+  readonly #faults: ScriptedFaults;
   readonly #situations = new Tally(SITUATIONS);
   readonly #counts = { ok: 0, failed: 0, unknown: 0 };
   /** The host that is not reverted. */
@@ -99,7 +104,8 @@ class RevertRun {
   #itemCount = 0;
   #failure: Verdict | null = null;
 
-  constructor(options: SimOptions, hosts: TestHosts<CartKinds>, random: SeededRandom) {
+  constructor(options: SimOptions, hosts: TestHosts<CartKinds>, random: SeededRandom, faults: ScriptedFaults) {
+    this.#faults = faults;
     this.#options = options;
     this.#hosts = hosts;
     this.#random = random;
@@ -134,10 +140,11 @@ class RevertRun {
     }
     await this.#audit(stored.filter((id) => reusedIds.includes(id)));
     const counts = { ...this.#counts, starts: 3 * hosts.ids.length, committed: this.#counts.ok, terms: 0 };
-    return unscheduledResult(this.#options, this.#failure, {
+    return scriptedResult(this.#options, this.#failure, {
       atMs: hosts.nowMs,
       hash: this.#trace.hash,
       nodes: hosts.ids.length,
+      schedule: this.#faults.items,
       counts: { ...counts, memberships: 1 },
       situations: this.#situations.counts,
       exemptions: {},
@@ -188,7 +195,7 @@ class RevertRun {
   /** Starts the remaining host while callers use all hosts, and then does what an operator would do for it. */
   async #bringBack({ revertCatalogue }: Volumes): Promise<void> {
     const [hosts, kept] = [this.#hosts, this.#kept];
-    const hasOwnHistory = this.#random.chance(0.6);
+    const hasOwnHistory = this.#faults.occurs('return with the first history', this.#random.chance(0.6));
     if (hasOwnHistory) {
       this.#situations.count('returned with the first history');
       await this.#startKept();

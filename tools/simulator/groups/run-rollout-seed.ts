@@ -8,7 +8,8 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { memoryKind } from '../../../packages/groups/src/index.ts';
 import { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { type SimOptions, type SimResult, unscheduledResult, type Verdict } from '../run/sim-options.ts';
+import { type SimOptions, type SimResult, scriptedResult, type Verdict } from '../run/sim-options.ts';
+import { ScriptedFaults } from '../schedule/scripted-faults.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 
@@ -41,12 +42,13 @@ export async function runRolloutSeed(options: SimOptions): Promise<SimResult> {
   const settings = { seed: options.seed, hostCount: HOST_COUNT, hibernateAfterMs: random.pick([5, 300, 3000, 3000]) };
   const hosts = await TestHosts.start({ ...release(), ...settings, config: CONFIG });
   const trace = new Trace(() => hosts.nowMs, options.trace ?? null);
-  const rollout = new Rollout(hosts, random, trace);
+  const faults = new ScriptedFaults(options.schedule, () => hosts.nowMs);
+  const rollout = new Rollout(hosts, random, trace, faults);
   const failure = await rollout.run();
   const { writeCount: ok, startCount: starts, situations } = rollout;
   const counts = { ok, failed: 0, unknown: 0, committed: ok, starts, terms: 0, memberships: 1 };
   const run = { atMs: hosts.nowMs, hash: trace.hash, nodes: HOST_COUNT, counts, situations: situations.counts };
-  return unscheduledResult(options, failure, run);
+  return scriptedResult(options, failure, { ...run, schedule: faults.items });
 }
 
 class Rollout {
@@ -56,6 +58,7 @@ class Rollout {
   readonly #hosts: Hosts;
   readonly #random: SeededRandom;
   readonly #trace: Trace;
+  readonly #faults: ScriptedFaults;
   readonly #isBad: boolean;
   /** Low for a bad release, because a fault stops its rollout before any comparison does. */
   readonly #faultRate: number;
@@ -63,11 +66,12 @@ class Rollout {
   readonly #old: Set<NodeId>;
   #hasWrongWrite = false;
 
-  constructor(hosts: Hosts, random: SeededRandom, trace: Trace) {
+  constructor(hosts: Hosts, random: SeededRandom, trace: Trace, faults: ScriptedFaults) {
     this.#hosts = hosts;
     this.#random = random;
     this.#trace = trace;
-    this.#isBad = random.chance(0.5);
+    this.#faults = faults;
+    this.#isBad = faults.occurs('bad release', random.chance(0.5));
     this.#faultRate = this.#isBad ? 0.05 : 0.3;
     this.#old = new Set(hosts.ids);
   }
@@ -77,7 +81,9 @@ class Rollout {
     for (let step = 0; step < STEPS_MAX; step += 1) {
       const mustStop = this.#hasWrongWrite;
       const oldCount = this.#old.size;
-      const failure = await this.#step(step < STEPS_MAX / 2 && this.#random.chance(this.#faultRate));
+      const failure = await this.#step(
+        this.#faults.occurs('crash', step < STEPS_MAX / 2 && this.#random.chance(this.#faultRate)),
+      );
       if (failure !== null) {
         return failure;
       }
@@ -115,7 +121,8 @@ class Rollout {
     }
     for (const id of granted) {
       this.#old.delete(id);
-      await (random.chance(1 - this.#faultRate) ? hosts.stop(id) : hosts.crash(id, false));
+      const isKilled = this.#faults.occurs('kill', !random.chance(1 - this.#faultRate));
+      await (isKilled ? hosts.crash(id, false) : hosts.stop(id));
     }
     await hosts.run(Promise.all(absent.map((id) => this.#start(id))));
     return null;

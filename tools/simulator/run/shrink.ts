@@ -1,5 +1,5 @@
 /** Minimizes a failing schedule by delta debugging (ddmin) over its items. */
-import type { FaultItem } from '../schedule/fault-item.ts';
+import type { ScheduleItem } from '../schedule/fault-item.ts';
 import { runSeed } from './run-seed.ts';
 import type { SimOptions, SimResult } from './sim-options.ts';
 
@@ -74,7 +74,7 @@ class Shrinking {
     return false;
   }
 
-  async #try(schedule: readonly FaultItem[]): Promise<boolean> {
+  async #try(schedule: readonly ScheduleItem[]): Promise<boolean> {
     if (schedule.length === this.#best.schedule.length) {
       return false;
     }

@@ -1,6 +1,7 @@
 /** Validates schedules that are given rather than drawn: their format, and that the cluster can survive them. */
 import { UsageError } from '../../shared/command.ts';
-import type { FaultAction, FaultItem } from './fault-item.ts';
+import { isScripted, type Workload } from '../run/sim-options.ts';
+import { isTimed, type ScheduleItem } from './fault-item.ts';
 
 /** An invalid schedule. The message lists every problem. */
 export class ScheduleError extends UsageError {
@@ -14,7 +15,7 @@ export class ScheduleError extends UsageError {
 }
 
 /** The required fields of each action, besides `type`. */
-const FIELDS: { readonly [Type in FaultAction['type']]: readonly string[] } = {
+const FIELDS: { readonly [Type in ScheduleItem['action']['type']]: readonly string[] } = {
   link: ['links', 'condition', 'forMs'],
   partition: ['side', 'isOneWay', 'forMs'],
   flap: ['links', 'periodMs', 'forMs'],
@@ -48,10 +49,11 @@ const FIELDS: { readonly [Type in FaultAction['type']]: readonly string[] } = {
   snapshot: ['target'],
   purge: ['target'],
   impatience: ['rate', 'forMs'],
+  scripted: ['point', 'visit', 'fault'],
 };
 
 /** @throws ScheduleError */
-export function parseSchedule(value: unknown): readonly FaultItem[] {
+export function parseSchedule(value: unknown): readonly ScheduleItem[] {
   if (!Array.isArray(value)) {
     throw new ScheduleError(['expected a list of items']);
   }
@@ -60,7 +62,15 @@ export function parseSchedule(value: unknown): readonly FaultItem[] {
     throw new ScheduleError(problems);
   }
   // Safe: every item was validated above.
-  return value as FaultItem[];
+  return value as ScheduleItem[];
+}
+
+/** @throws ScheduleError if the schedule is that of another kind of workload. */
+export function checkWorkload(schedule: readonly ScheduleItem[] = [], workload: Workload = 'kv'): void {
+  const type = schedule.find((item) => isTimed(item) === isScripted(workload))?.action.type;
+  if (type !== undefined) {
+    throw new ScheduleError([`${workload} cannot run an item of type '${type}'; name the workload of this schedule`]);
+  }
 }
 
 /**
@@ -68,7 +78,7 @@ export function parseSchedule(value: unknown): readonly FaultItem[] {
  *
  * @throws ScheduleError
  */
-export function checkQuorumLeft(schedule: readonly FaultItem[], nodes: number): void {
+export function checkQuorumLeft(schedule: readonly ScheduleItem[], nodes: number): void {
   const gone = new Set<unknown>();
   for (const { id, action } of schedule) {
     if (action.type === 'crash' && action.downMs === null) {
@@ -100,7 +110,7 @@ function problemsOf(item: unknown, position: number): readonly string[] {
   if (!isObject(action) || typeof type !== 'string' || !Object.hasOwn(FIELDS, type)) {
     return [...problems, `${where}: action.type must be one of ${Object.keys(FIELDS).join(', ')}`];
   }
-  for (const field of FIELDS[type as FaultAction['type']]) {
+  for (const field of FIELDS[type as ScheduleItem['action']['type']]) {
     if (!(field in action)) {
       problems.push(`${where}: a '${type}' needs ${field}`);
     } else if (field === 'forMs' && !isTime(action[field])) {

@@ -370,7 +370,7 @@ export class Director {
         continue;
       }
       node.crash();
-      node.move();
+      node.port += 1;
       this.#startLater(node, downMs);
     }
   }

@@ -124,6 +124,22 @@ export interface FaultItem {
   readonly action: FaultAction;
 }
 
+/** A fault at the `visit`th time that a workload's script reaches `point`. `atMs` only records when that was. */
+export interface ScriptedItem extends Omit<FaultItem, 'action'> {
+  readonly action: {
+    readonly type: 'scripted';
+    readonly point: string;
+    readonly visit: number;
+    readonly fault: unknown;
+  };
+}
+
+export type ScheduleItem = FaultItem | ScriptedItem;
+
+export function isTimed(item: ScheduleItem): item is FaultItem {
+  return item.action.type !== 'scripted';
+}
+
 /** The values of `--faults`. Each name also seeds the draws for its kind, so renaming one changes the runs. */
 export const FAULT_KINDS = [
   'loss',

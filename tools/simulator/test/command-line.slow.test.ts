@@ -34,7 +34,7 @@ describe('arguments', () => {
       [['--faults', 'disk-loss', '--nodes', '2'], /with 2 nodes no quorum is left/],
       [['--schedule', '/no/such/file'], /cannot read/],
       [['--workload', 'queue'], /choices are kv, /],
-      [['--workload', 'coordination', '--shrink'], /coordination does not support --shrink/],
+      [['--workload', 'coordination', '--faults', 'loss'], /coordination does not support --faults/],
     ];
     for (const [args, message] of rejected) {
       assert.throws(

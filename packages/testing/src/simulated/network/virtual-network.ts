@@ -32,11 +32,11 @@ export interface VirtualNetworkDeps {
    */
   readonly goneHintRate?: number;
   /** Called for every message when it is sent. */
-  readonly onSend: (from: NodeId, to: NodeId, message: Message) => void;
+  readonly onSend?: (from: NodeId, to: NodeId, message: Message) => void;
   /** Called for every message when it arrives. */
-  readonly onArrive: (from: NodeId, to: NodeId, message: Message) => void;
+  readonly onArrive?: (from: NodeId, to: NodeId, message: Message) => void;
   /** Called for other events that belong in the trace. */
-  readonly onEvent: (nodeId: NodeId, text: string) => void;
+  readonly onEvent?: (nodeId: NodeId, text: string) => void;
 }
 
 /** Why a packet was not delivered: random loss, a cut link, or no process listening on the port. */
@@ -74,9 +74,9 @@ const NODES_MAX = 4096;
 
 export class VirtualNetwork {
   readonly timeline: Timeline;
-  readonly onSend: VirtualNetworkDeps['onSend'];
-  readonly onArrive: VirtualNetworkDeps['onArrive'];
-  readonly onEvent: VirtualNetworkDeps['onEvent'];
+  readonly onSend: NonNullable<VirtualNetworkDeps['onSend']>;
+  readonly onArrive: NonNullable<VirtualNetworkDeps['onArrive']>;
+  readonly onEvent: NonNullable<VirtualNetworkDeps['onEvent']>;
   readonly #random: SeededRandom;
   readonly #latencyMaxMs: number;
   readonly #detectionMaxMs: number;
@@ -100,9 +100,9 @@ export class VirtualNetwork {
 
   constructor(deps: VirtualNetworkDeps) {
     this.timeline = deps.timeline;
-    this.onSend = deps.onSend;
-    this.onArrive = deps.onArrive;
-    this.onEvent = deps.onEvent;
+    this.onSend = deps.onSend ?? (() => undefined);
+    this.onArrive = deps.onArrive ?? (() => undefined);
+    this.onEvent = deps.onEvent ?? (() => undefined);
     this.#random = deps.random;
     this.#latencyMaxMs = deps.latencyMaxMs;
     this.#detectionMaxMs = deps.detectionMaxMs;
