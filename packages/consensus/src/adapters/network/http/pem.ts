@@ -24,10 +24,13 @@ const USES: Readonly<Record<PemUse, { readonly labels: RegExp; readonly noun: st
 
 /** The headers are those of a key that is encrypted in the traditional format. */
 const BLOCK =
-  /(?<=(?:^|-----)[^\S\n]*)-----BEGIN ([A-Z\d ]+)-----\s*(Proc-Type:.*\s+DEK-Info:.*)?([A-Za-z\d+/=\s]+)-----END \1-----/gm;
+  /(?<=(?:^|-----)[^\S\n]*)-----BEGIN ([A-Z\d. ]+)-----\s*(Proc-Type:.*\s+DEK-Info:.*)?([A-Za-z\d+/=\s]+)-----END \1-----/gm;
 
 /** Matches what is left of a damaged block. Other text between the blocks is a comment. */
 const REMAINS = /--(BEGIN|END)\b/i;
+
+/** The last valid content for each use and path. A node reads its files every second, and parsing a bundle is slow. */
+const checked = new Map<string, string>();
 
 /**
  * Returns the blocks of a file that serve a use, for OpenSSL.
@@ -38,7 +41,10 @@ export function readPemFile(name: string, path: string, use: PemUse): string {
   // Never repeat a key that was given in place of its path.
   const source = path.includes('-----') ? name : `${name} ${path}`;
   const pem = normalizePem(source, readCredentialFile(source, path, PEM_FILE_BYTES_MAX), use);
-  certificatesIn(pem, source);
+  if (checked.get(`${use} ${path}`) !== pem) {
+    certificatesIn(pem, source);
+    checked.set(`${use} ${path}`, pem);
+  }
   return pem;
 }
 

@@ -9,6 +9,9 @@ export const TOKEN: RegExp = /^[\x21-\x7e]+$/;
 
 const TOKEN_FILE_BYTES_MAX = 65_536;
 
+/** Matches the start of a comment in an invalid file, where it may be written as in another language. */
+const COMMENT = /#|(?<!\S)(?:\/[/*]|(?:<!)?--|;|rem\s)/i;
+
 /** For each path that this thread has read successfully, the tokens that have not been withdrawn since. */
 const known = new Map<string, readonly string[]>();
 
@@ -42,7 +45,7 @@ export function reloadTokenFile(name: string, path: string): ReloadedTokens {
   try {
     // A path that has never named a file may be the token itself.
     bytes = readCredentialFile(previous === undefined ? name : `${name} ${path}`, path, TOKEN_FILE_BYTES_MAX);
-    const tokens = parseTokens(`${name} ${path}`, bytes);
+    const tokens = parseTokens(`${name} ${path}`, bytes, previous ?? []);
     known.set(path, tokens);
     return { listed: tokens, lastResort: tokens, error: null };
   } catch (error) {
@@ -51,15 +54,19 @@ export function reloadTokenFile(name: string, path: string): ReloadedTokens {
     }
     // Tokens are ASCII, so they can be searched for in bytes that cannot be decoded.
     const ascii = bytes.toString('latin1').replaceAll(/[^\t-~]/g, '');
-    const uncommented = ascii.replaceAll(/(?<!\S)#.*/g, '');
-    const listed = previous.filter((token) => uncommented.includes(token));
+    const lines = ascii.split(/[\r\n]/);
+    const listed = previous.filter((token) => lines.some((line) => isListedIn(line, token)));
     const lastResort = listed.length > 0 ? listed : previous.filter((token) => !ascii.includes(token));
     known.set(path, lastResort);
     return { listed, lastResort, error };
   }
 }
 
-function parseTokens(name: string, bytes: Uint8Array): readonly string[] {
+function isListedIn(line: string, token: string): boolean {
+  return line.includes(token) && !COMMENT.test(line.slice(0, line.indexOf(token)));
+}
+
+function parseTokens(name: string, bytes: Uint8Array, previous: readonly string[]): readonly string[] {
   const lines = decodeText(name, bytes)
     .split(/\r\n?|\n/)
     .map((line) => line.trim());
@@ -67,8 +74,13 @@ function parseTokens(name: string, bytes: Uint8Array): readonly string[] {
   if (tokens.length === 0) {
     throw new TypeError(`${name} has no token: write one on a line that does not begin with #, which marks a comment`);
   }
+  const removed = previous.filter((token) => !tokens.includes(token));
   for (const token of tokens) {
-    const rule = brokenRuleOf(token);
+    // Appending to a file without a final newline joins two tokens into one, which no other process has.
+    const isJoined =
+      !previous.includes(token) &&
+      removed.some((old) => token.startsWith(old) && token.length >= old.length + TOKEN_LENGTH_MIN);
+    const rule = isJoined ? 'not continue the previous token: give each token its own line' : brokenRuleOf(token);
     if (rule !== null) {
       throw new TypeError(`${name} has an invalid token on line ${lines.indexOf(token) + 1}: it must ${rule}`);
     }

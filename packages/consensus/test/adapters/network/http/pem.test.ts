@@ -40,6 +40,7 @@ const VALID = {
   'joined files with byte order marks': `\uFEFF${first.cert}\n\uFEFF${second.cert}`,
   'spaces for newlines': BOTH.replaceAll('\n', ' '),
   'comments and a key': `subject=Zürich\n-----\n${first.cert}${first.key}## second\n${second.cert}`,
+  parameters: `${BOTH}-----BEGIN X9.42 DH PARAMETERS-----\nAAAA\n-----END X9.42 DH PARAMETERS-----\n`,
   'TRUSTED CERTIFICATE': BOTH.replaceAll('CERTIFICATE', 'TRUSTED CERTIFICATE'),
 };
 

@@ -41,6 +41,9 @@ const INVALID: Record<string, readonly [string | Buffer, RegExp, readonly string
   'a removal in UTF-16': [utf16(NEW), /UTF-16/, [NEW]],
   'a token commented out in UTF-16': [utf16(`#${BOTH}`), /UTF-16/, [NEW]],
   'a token that only a comment names': [`${NEW} # replaces ${OLD}`, /line 1/, [NEW]],
+  'a comment that touches a token': [`${NEW}# replaces ${OLD}`, /line 1/, [NEW]],
+  'comments of other languages': [`// ${OLD}\n; ${OLD}\n-- ${OLD}\nREM ${OLD}\n${NEW}`, /line 1/, [NEW]],
+  'an addition after a missing newline': [`${OLD}\n${NEW}${THIRD}\n`, /line 2: .*its own line/, [OLD, NEW]],
   'a comment in Latin-1': [Buffer.from(`# Zürich\n${NEW}`, 'latin1'), /line 1 has an invalid byte/, [NEW]],
 };
 
@@ -59,6 +62,14 @@ for (const [name, [content, reason, listed]] of Object.entries(INVALID)) {
     }
   });
 }
+
+test('a token may be replaced by one that begins with it', (t) => {
+  const token = tokenFile(t, OLD);
+  for (const tokens of [[OLD], [`${OLD}2`], [`${OLD}2`, `${OLD}2${NEW}`], [`${OLD}2${NEW}`]]) {
+    writeFileSync(token.file, tokens.join('\n'));
+    assert.deepEqual(acceptedTokens(token), tokens);
+  }
+});
 
 test('a node keeps its authToken while the file is empty or missing, but never a withdrawn one', (t) => {
   const token = tokenFile(t, BOTH);
