@@ -1,9 +1,8 @@
 /** Recognizes a path that is a mistake, before a directory or file of that name is created. */
-import { fileExists } from 'zlayer-consensus/toolkit';
+import { fileExists, strayWhiteSpaceProblem } from 'zlayer-consensus/toolkit';
 
 const MISTAKES: readonly (readonly [pattern: RegExp, problem: string])[] = [
   [/^$/, 'is empty'],
-  [/^\s|\s$/, 'begins or ends with white space, such as the CR of a Windows line ending: remove it'],
   [/^['"]/, 'begins with a quote, which only a shell removes: remove the quotes'],
   [/^~/, 'begins with ~, which only a shell expands: write the whole path'],
   [/^s3:/i, 'would be a local path: only the store of a backup can be in S3, written as s3://BUCKET/PREFIX'],
@@ -13,7 +12,7 @@ const MISTAKES: readonly (readonly [pattern: RegExp, problem: string])[] = [
 /** Returns what is wrong with a path that does not exist, or null. */
 export function pathProblem(path: string): string | null {
   const [, problem] = MISTAKES.find(([pattern]) => pattern.test(path)) ?? [];
-  return problem === undefined || fileExists(path) ? null : problem;
+  return problem === undefined || fileExists(path) ? strayWhiteSpaceProblem(path) : problem;
 }
 
 /** @throws TypeError if `pathProblem` finds a problem in the value of the option `name` */
