@@ -86,7 +86,7 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
   program
     .command('sql <urls> [script]')
     .description('run SQL on a node with the option `remote`: the script, standard input, or an interactive shell')
-    .option('--token-file <file>', 'a file with a token on its first line')
+    .option('--token-file <file>', 'a file whose first token is used')
     .option('--json', 'print the rows of each statement as one line of JSON')
     .action(async (urls: string, script: string | undefined, options: Pick<ShellOptions, 'tokenFile' | 'json'>) => {
       const hasSucceeded = await runShell({ ...options, urls: splitList('the list of URLs', urls), script, print });
