@@ -58,12 +58,23 @@ test('nothing runs if a pending file is not UTF-8, in either layout', async () =
       const file = new MigratedFile();
       const files = { [`1${suffix}`]: scriptOf(1), [`2${suffix}`]: bytes };
       assert.match(await open(file, files), new RegExp(`/2${suffix} is not UTF-8 text: ${cause}`));
-      const read = readMigrations(directoryWith(files));
+      const read = { ...readMigrations(directoryWith(files)) };
       assert.match((await file.open(() => loadMigrations(read))) ?? '', /is not UTF-8/);
       assert.deepEqual(file.steps, []);
       assert.equal(await open(file, { ...files, [`2${suffix}`]: CITIES }), '1');
     }
   }
+});
+
+test('nothing runs if a comment that ends with CR alone would hide SQL, unless the file has been applied', async () => {
+  const hidden = `-- two\r${scriptOf(2).replaceAll('\n', '\r')}`;
+  const file = new MigratedFile();
+  assert.match(await open(file, { '1.sql': scriptOf(1), '2.sql': hidden }), /2 ends a -- comment with CR alone/);
+  const harmless = `-- a\r -- b\r\r\n/* c\rd */ SELECT '-- e\rf';\r${scriptOf(2)}`;
+  assert.equal(await open(file, { '1.sql': scriptOf(1), '2.sql': harmless }), '1,2');
+  const old = new MigratedFile(`CREATE TABLE zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL);
+    INSERT INTO zlayer_migration VALUES ('2', '${hidden.replaceAll("'", "''")}')`);
+  assert.equal(await open(old, { '2.sql': hidden, '3.sql': scriptOf(3) }), '3');
 });
 
 test('a file may be empty, contain U+FFFD, or have another encoding in its comments', async () => {

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeText, isError } from 'zlayer-consensus/toolkit';
 import { quoteName } from '../sql/sql.ts';
-import { readSqlFile, type SqlFile } from '../sql/sql-source.ts';
+import { lineEndingProblem, readSqlFile, type SqlFile } from '../sql/sql-source.ts';
 import type { Executor } from './session.ts';
 
 export interface JournalEntry extends SqlFile {
@@ -40,7 +40,7 @@ export function readJournal(folder: string): JournalEntry[] {
 
 /**
  * Returns the name of the migration for each script that Drizzle will run.
- * @throws TypeError if Drizzle would skip a migration, or run one that is not UTF-8
+ * @throws TypeError if Drizzle would skip a migration or its lines, or run one that is not UTF-8
  */
 export async function checkJournal(
   executor: Executor,
@@ -67,11 +67,13 @@ export async function checkJournal(
   return entries
     .filter(({ when }) => when > latest)
     .flatMap(({ tag, text, problem }) => {
-      if (problem !== null) {
-        throw new TypeError(`no migration was run, because ${problem}`);
+      const scripts = text.split('--> statement-breakpoint');
+      const reason = problem ?? lineEndingProblem(tag, scripts.join('\n'));
+      if (reason !== null) {
+        throw new TypeError(`no migration was run, because ${reason}`);
       }
       // The last script of a migration records it.
-      return [...text.split('--> statement-breakpoint'), 'record'].map(() => tag);
+      return [...scripts, 'record'].map(() => tag);
     });
 }
 

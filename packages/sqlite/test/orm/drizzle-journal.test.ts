@@ -57,6 +57,10 @@ test('a file that is not UTF-8 is refused only if it would run, and a failure na
   const database = await openAlone(t, { migrations: {} });
   const legacy = Buffer.from(`SELECT 1;--> statement-breakpoint SELECT 'ü';`, 'latin1');
   assert.match(await run(database, [FIRST, [2, 200, legacy]]), /step_2\.sql is not UTF-8 text: line 1/);
+  assert.match(
+    await run(database, [FIRST, [2, 200, 'SELECT 1; -- two\rSELECT 2']]),
+    /step_2 ends a -- comment with CR/,
+  );
   const failing = 'SELECT 1;--> statement-breakpoint\nnonsense';
   assert.match(await run(database, [FIRST, [2, 200, failing], [3, 300]]), /^migration step_2 failed: near "nonsense"/);
   assert.equal(await run(database, [FIRST, [2, 200, `\ufeff${scriptOf(2)} SELECT '\ufffd'`]]), '1,2');
