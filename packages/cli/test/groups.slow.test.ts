@@ -87,6 +87,7 @@ describe('zlayer-consensus groups', () => {
     const { code, output } = await run('operator', 'status');
     assert.equal(code, 0);
     assert.match(output, /^\w+: 3 groups on 2 hosts, as seen by host \d\n/);
+    assert.match(output, /^cluster version \d+$/m);
     assert.match(
       output,
       /\n {2}host +address +zone +catalogue +state +replicas +awake +leaders +calls\/s +size\n {2}1 +127/,
@@ -297,7 +298,7 @@ test('status shows the versions during a release, and upgrade shows its progress
   // The bar appears for more than 100 groups.
   const groups = Array.from({ length: 101 }, (_, key) => first.group('cart', String(key)));
   await Promise.all(groups.map((group) => group.propose(1, { timeoutMs: 60_000 })));
-  assert.doesNotMatch((await run('status')).output, /version/);
+  assert.doesNotMatch((await run('status')).output, /(?<!cluster )version/);
   await deploy(2, 2);
   await untilStatus(/\nThe kind cart uses version 1; hosts without a newer one: 1\n/);
   await deploy(1, 2);

@@ -69,9 +69,11 @@ async function showStatus(context: Context, options: GroupsOptions & { check?: b
   const isHealthy = status.health === 'healthy' && knowsAllReasons && !needsOperator(catalogue);
   const notes = knowsAllReasons ? [] : ["The other hosts' health warnings are unknown without the catalogue's leader."];
   const hasFailed = options.check === true && !isHealthy;
+  const { clusterVersion } = catalogue;
   context.finish(
-    { ...status, reasons: reasonsOf(catalogue) },
-    () => paragraphs([formatStatus(status), ...formatReasons(catalogue), ...notes]),
+    { ...status, clusterVersion, reasons: reasonsOf(catalogue) },
+    () =>
+      paragraphs([formatStatus(status), `cluster version ${clusterVersion}`, ...formatReasons(catalogue), ...notes]),
     hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok,
   );
 }
