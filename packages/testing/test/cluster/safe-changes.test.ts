@@ -162,6 +162,7 @@ describe('upgrade refuses', () => {
     ['another state beside a removed command', { order: (count) => ({ count }), hasLegacy: false }, /not reproduce/],
     ['a rejection in place of an error', { fail: FIRST.refuse }, /the new release rejected, but node \d threw/],
     ['a value in place of a rejection', { refuse: () => ({ error: {} }) }, /returned a value, but node \d rejected/],
+    ['a versions.min above the active version', { versions: { min: 2, max: 2 } }, /Keep min at 1/],
     ['other effects', { mails: () => false }, /an outcome of 'mail'/],
   ];
   for (const [change, changes, message] of UNSAFE) {
