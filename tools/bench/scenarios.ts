@@ -4,25 +4,20 @@ import { UsageError } from '../shared/command.ts';
 import { etcd } from './packages/etcd.ts';
 import { follow } from './packages/follow.ts';
 import { scale } from './packages/scale.ts';
-import { sqlite, sqliteBackup, sqliteRemote } from './packages/sqlite.ts';
 import { sqliteLarge } from './packages/sqlite-large.ts';
 import { sqlitePostgresql } from './packages/sqlite-postgresql.ts';
 import { views } from './packages/views.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
-import { hostileStreams } from './scenarios/hostile-streams.ts';
-import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { overload } from './scenarios/overload.ts';
 import { peers } from './scenarios/peers.ts';
-import { snapshotUnderLoad } from './scenarios/snapshot-under-load.ts';
 import { watches } from './scenarios/watches.ts';
 import { writeCost } from './scenarios/write-cost.ts';
 import type { Scenario } from './support/scenario.ts';
 
-export const DEFAULT_SCENARIOS: readonly Scenario[] = [memoryGrowth, hostileStreams, durableWrites];
+export const DEFAULT_SCENARIOS: readonly Scenario[] = [durableWrites];
 
 export const SCENARIOS: readonly Scenario[] = [
   ...DEFAULT_SCENARIOS,
-  snapshotUnderLoad,
   writeCost,
   views,
   overload,
@@ -31,9 +26,6 @@ export const SCENARIOS: readonly Scenario[] = [
   etcd,
   follow,
   scale,
-  sqlite,
-  sqliteBackup,
-  sqliteRemote,
   sqlitePostgresql,
   sqliteLarge,
 ];

@@ -26,7 +26,6 @@ export {
 export { LogView } from './adapters/storage/wal/log-view.ts';
 export { envelopeTo } from './base/ports/network.ts';
 export { encodeBatch, NO_TAG } from './codec/batch.ts';
-export { encodeFrame } from './codec/peer/peer-frame.ts';
 export { toRemoteFailure } from './codec/rpc/remote-error.ts';
 export { CheckedCodec } from './engine/apply/checked-codec.ts';
 export { ReplicatedState } from './engine/apply/replicated-state.ts';

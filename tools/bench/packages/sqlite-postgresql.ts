@@ -24,7 +24,7 @@ import {
   type ScenarioSettings,
 } from '../support/scenario.ts';
 import type { EmptySqlMethods } from './empty-sql-process.ts';
-import { startCluster } from './sqlite.ts';
+import { startCluster } from './sqlite-cluster.ts';
 import { FIRST_ROWS, type Operation, rowId, rowValues } from './sqlite-table.ts';
 
 /** Each operation gets a new number, from which it derives its row. */
@@ -171,7 +171,7 @@ export const sqlitePostgresql: Scenario = {
     const remote = (operations: Operations) => (operation: Operation, load: LoadOptions) =>
       runLoad(() => operations[operation](++count), load);
     const reference = { name: `PostgreSQL ${postgresql.version}`, run: remote(postgresqlOperations(postgresql.pool)) };
-    const embedded = { name: 'embedded', run: cluster.load.bind(null, [1]) };
+    const embedded = { name: 'embedded', run: cluster.load };
     const systems = [
       reference,
       embedded,
@@ -189,11 +189,11 @@ export const sqlitePostgresql: Scenario = {
     }
     for (const { name, levels } of chosenCases(settings, [{ name: 'lease read', levels: [1, CALLERS_MAX] }])) {
       await using leased = await startCluster({ config: { leaseReads: true } });
-      await leased.load([1], 'insert', FILL);
+      await leased.load('insert', FILL);
       for (const inFlight of chosenLevels(settings, levels)) {
         yield* await compareWithFirst(settings, { name, inFlight }, [
           { name: reference.name, run: (load) => reference.run('read', load) },
-          { name: embedded.name, run: (load) => leased.load([1], 'lease-read', load) },
+          { name: embedded.name, run: (load) => leased.load('lease-read', load) },
         ]);
       }
     }

@@ -1,6 +1,5 @@
 /** A node of the SQLite benchmarks. It runs the loads that its parent requests. */
 import { type Database, type DatabaseOptions, openDatabase, sql } from 'zlayer-sqlite';
-import { withStore } from '../../../packages/sqlite/test/backup/store-option.ts';
 import { serveRpc } from '../../shared/rpc.ts';
 import { runSchedule, type Schedule, type TimedCall } from '../support/fixed-rate.ts';
 import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
@@ -13,14 +12,10 @@ export type SqliteMethods = {
     readonly params: { readonly operation: Operation; readonly schedule: Schedule };
     readonly result: readonly TimedCall[];
   };
-} & Readonly<
-  Record<Operation | 'lease-read' | 'wide-schema', { readonly params: LoadOptions; readonly result: LoadResult }>
->;
+} & Readonly<Record<Operation | 'lease-read', { readonly params: LoadOptions; readonly result: LoadResult }>>;
 
 let database: Database;
 let count = 0;
-/** Null until the first load on the wide schema has created it. */
-let readWideSchema: (() => Promise<unknown>) | null = null;
 
 function insertion(number: number) {
   const [v, n] = rowValues(number);
@@ -41,7 +36,7 @@ const transact = (number: number) =>
 serveRpc<SqliteMethods>({
   async open({ remote, ...options }) {
     database = await openDatabase({
-      ...(await withStore(options)),
+      ...options,
       // Without this limit, the node needs no compiled extension.
       ...(remote && { remote: { ...remote, statementLimitMs: Number.POSITIVE_INFINITY } }),
       logger: { debug() {}, info() {}, warn() {}, error: console.error },
@@ -60,10 +55,4 @@ serveRpc<SqliteMethods>({
   read: (load) => runLoad(() => read(++count), load),
   'lease-read': (load) => runLoad(() => readByLease(++count), load),
   transaction: (load) => runLoad(() => transact(++count), load),
-  async 'wide-schema'(load) {
-    // Imported here, so that the other loads run without Drizzle.
-    const { createWideSchema } = await import('../../../packages/sqlite/test/orm/wide-schema.ts');
-    readWideSchema ??= await createWideSchema(database);
-    return await runLoad(readWideSchema, load);
-  },
 });

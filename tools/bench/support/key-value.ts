@@ -18,7 +18,7 @@ export interface KvRequest {
 /** The number of keys. */
 export type KvResponse = number;
 
-export type KvStateMachine = MemStateMachine<Map<string, KvValue>, KvRequest, KvResponse>;
+type KvStateMachine = MemStateMachine<Map<string, KvValue>, KvRequest, KvResponse>;
 
 /** Writes cycle through this many keys. The state has 250 KiB with requests of 256 B, but 63 MiB with those of 64 KiB. */
 export const HOT_KEYS = 1000;

@@ -1,6 +1,5 @@
 /** The RPC methods of a node process. `peers/go/main.go` implements a subset of them. */
 import type { ConsensusConfig } from 'zlayer-consensus';
-import type { LocalIdentity } from 'zlayer-consensus/ports';
 import type { Allocations } from './allocations.ts';
 import type { Schedule, TimedCall } from './fixed-rate.ts';
 import type { ValueKind } from './key-value.ts';
@@ -19,7 +18,6 @@ export interface NodeSetup {
 }
 
 export interface NodeStatus {
-  readonly identity: LocalIdentity;
   readonly term: number;
   readonly isLeader: boolean;
   readonly appliedIndex: number;
@@ -100,7 +98,6 @@ export type NodeMethods = {
   readonly 'read-on-schedule': ScheduledMethod;
   /** Retries one proposal until it is acknowledged. */
   readonly 'propose-until-done': VoidMethod<{ readonly bytes: number }>;
-  readonly snapshot: { readonly params: null; readonly result: { readonly sizeBytes: number } };
   readonly status: { readonly params: null; readonly result: NodeStatus };
   /** Runs a garbage collection, and returns the memory that is still in use. */
   readonly 'live-bytes': { readonly params: null; readonly result: number };

@@ -1,6 +1,6 @@
 /** Lets a node in another process use S3: its options are JSON, so there the store is the URL of a test server. */
 import type { S3Client } from '@aws-sdk/client-s3';
-import type { BackupStore, DatabaseOptions } from '../../src/index.ts';
+import type { BackupStore } from '../../src/index.ts';
 
 export const BUCKET = 'backups';
 export const CREDENTIALS = { accessKeyId: 'test-key', secretAccessKey: 'test-secret' } as const;
@@ -16,11 +16,4 @@ export async function storeAt(location: string): Promise<string | BackupStore> {
   }
   const { s3Store } = await import('../../src/backup/s3.ts');
   return s3Store(await clientFor(location), { bucket: BUCKET });
-}
-
-export async function withStore(options: DatabaseOptions): Promise<DatabaseOptions> {
-  const { backup } = options;
-  return backup === undefined
-    ? options
-    : { ...options, backup: { ...backup, store: await storeAt(`${backup.store}`) } };
 }
