@@ -10,9 +10,6 @@ import { decodeTraffic, type Packet, replayTraffic } from './traffic.ts';
 
 const TIMEOUT_MS = 30_000;
 
-/** The releases whose protocol versions are all below `PROTOCOL_MIN`. */
-const REFUSED_PEERS: readonly string[] = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0'];
-
 async function whileRunning(starting: Promise<Running>, run: (node: Running) => Promise<void>): Promise<void> {
   const node = await starting;
   await run(node).finally(node.stop);
@@ -59,7 +56,7 @@ for (const release of RELEASES) {
           checkData(unpack(t, release, `${name}.data`), name, source));
       }
     }
-    for (const name of REFUSED_PEERS.includes(basename(release)) ? [] : archivesIn(release, 'traffic')) {
+    for (const name of archivesIn(release, 'traffic')) {
       test(`${name}: a follower catches up from the recorded traffic`, (t) =>
         checkTraffic(t, unpack(t, release, `${name}.traffic`), name));
     }
