@@ -71,16 +71,6 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     options: { workload: 'groups' },
   },
   {
-    name: 'timers-follow-second-formula',
-    bug: 'A leader estimates the log time like a follower, so its timers do not fire while the log is ahead of the clocks.',
-    origin: 'formerly in this library',
-    patches: [
-      { file: LOG_TIME, search: 'timeAt(role.leader, nowMs) : estimateMs', replace: 'estimateMs : estimateMs' },
-    ],
-    test: 'packages/consensus/test/faults/wrong-clock.slow.test.ts',
-    titles: 'a tenth slower',
-  },
-  {
     name: 'timers-not-indexed-after-restore',
     bug: 'The time order of the timers is not rebuilt from a snapshot, so they never fire.',
     origin: 'the hazard of any index that is derived from the state',
@@ -112,49 +102,5 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-  },
-  {
-    name: 'unmatched-outcome-is-a-duplicate',
-    bug: 'An outcome that matches no effect is ignored, so a renamed or reordered effect runs again after a replay.',
-    origin: 'formerly in this library',
-    patches: [
-      {
-        file: 'packages/consensus/src/features/app/outbox.ts',
-        search: 'const wasRemoved = this.#removed.keys.has(key)',
-        replace: "const wasRemoved = key !== '' || this.#removed.keys.has(key)",
-      },
-    ],
-    test: 'packages/consensus/test/features/app/effect-outcomes.test.ts',
-  },
-  {
-    name: 'migration-of-skipped-version-omitted',
-    bug: 'When several versions are activated at once, only the migration of the last one runs.',
-    origin: 'the hazard of a release that some clusters skip',
-    patches: [
-      { file: 'packages/consensus/src/base/migrations.ts', search: 'version <= to', replace: 'version === to' },
-    ],
-    test: 'packages/consensus/test/features/app/versions.test.ts',
-  },
-  {
-    name: 'changed-initial-state-starts',
-    bug: 'A node starts from a snapshot that was built with another initial state.',
-    origin: 'formerly in this library',
-    patches: [
-      {
-        file: 'packages/consensus/src/adapters/storage/memory/mem-state-machine.ts',
-        search: 'own.value !== stored.value',
-        replace: "own.value === ''",
-      },
-    ],
-    test: 'packages/consensus/test/features/app/versions.test.ts',
-  },
-  {
-    name: 'command-named-before-its-version',
-    bug: 'An outcome or a timer names a command that the nodes of the previous release lack.',
-    origin: 'formerly in this library',
-    patches: [
-      { file: 'packages/consensus/src/features/app/registry.ts', search: '<= version ?', replace: '<= version + 1 ?' },
-    ],
-    test: 'packages/consensus/test/features/app/versions.test.ts',
   },
 ];

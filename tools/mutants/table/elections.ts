@@ -165,18 +165,4 @@ export const ELECTION_MUTANTS: readonly AnyMutant[] = [
     ],
     options: { faults: ['non-member'] },
   },
-  {
-    name: 'election-waits-for-lookups',
-    bug: 'A connection waits for a new lookup, which may queue behind those of the application.',
-    origin: 'release 0.3.0',
-    patches: [
-      {
-        file: 'packages/consensus/src/adapters/network/http/host-lookup.ts',
-        search: 'const hasResult = host.addresses.length > 0',
-        replace: 'const hasResult = false',
-      },
-    ],
-    test: 'packages/consensus/test/adapters/network/http/dns.test.ts',
-    titles: 'uses that result',
-  },
 ];

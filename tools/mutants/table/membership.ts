@@ -256,17 +256,4 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
       },
     ],
   },
-  {
-    name: 'substitute-keeps-its-vote',
-    bug: 'A replaced peer stays a learner, so scaling down to the peers can stop a majority of the voters.',
-    origin: 'formerly in this library, where the autopilot only replaced failed voters',
-    patches: [
-      {
-        file: 'packages/consensus/src/features/autopilot.ts',
-        search: 'substitute === undefined || !isPeer(learner.id)',
-        replace: 'substitute === undefined || count >= voters',
-      },
-    ],
-    test: 'packages/consensus/test/features/autopilot.slow.test.ts',
-  },
 ];

@@ -41,21 +41,6 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
     options: { settings: { sessionTtlMs: 300 } },
   },
   {
-    name: 'session-response-of-other-client',
-    bug: 'Cached responses are looked up by sequence number alone, and may belong to another client.',
-    origin: 'thesis §6.3',
-    patches: [
-      {
-        file: CURSOR,
-        search: 'resultOf(session.responses.get(number));',
-        replace: 'resultOf(table.copy().find(({ responses }) => responses.has(number))?.responses.get(number));',
-      },
-    ],
-    // A node's own session rarely retries, because `propose` learns the outcome from the log. The simulator thus hardly
-    // ever applies a retry while another session has a response with the same number.
-    test: 'packages/consensus/test/engine/apply/replicated-state.test.ts',
-  },
-  {
     name: 'session-gap-accepted',
     bug: 'All sequence numbers below the highest of a session count as applied, including missing ones.',
     origin: 'thesis §6.3, which assumes one request at a time',

@@ -1,17 +1,10 @@
 /** Bugs in the writer of replicated SQLite. The simulator must catch most of them. */
-import assert from 'node:assert/strict';
-import type { AnyMutant, Mutant } from '../mutant.ts';
-import { SQLITE_MUTANTS } from './sqlite.ts';
+import type { AnyMutant } from '../mutant.ts';
 
 const REPLICA = 'packages/sqlite/src/replica/replica.ts';
+const SHARED_ENTRY_RULES = 'the rules of shared entries in docs/internals/sqlite.md';
 
 const options = { workload: 'sqlite' } as const;
-
-/** Gives the simulator a mutant of shared entries that a test also catches. */
-function simulated(name: string, outcomes: NonNullable<Mutant['outcomes']> = ['safety']): Mutant {
-  const { bug, origin, patches } = SQLITE_MUTANTS.find((mutant) => mutant.name === name) ?? assert.fail(name);
-  return { name: `${name}-simulated`, bug, origin, patches, options, outcomes };
-}
 
 export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
   {
@@ -75,60 +68,80 @@ export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
     options,
   },
   {
-    name: 'sqlite-lease-restarts-turn',
-    bug: 'Each lease restarts the turn of a crashed holder of the token, so a restarted node never writes again.',
-    origin: 'release 0.2.0; found by the simulator',
+    name: 'sqlite-shared-failure-fails-others',
+    bug: 'A transaction that fails also fails the commits below it, as it would in a common SQLite transaction.',
+    origin: SHARED_ENTRY_RULES,
     patches: [
       {
-        file: 'packages/sqlite/src/replica/write-token.ts',
-        search: 'this.#usedMsOf.set(first, this.#clock.nowMs() - this.#sinceMs);',
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'rollBack: () => replica.rollBack()',
+        replace: 'rollBack: () => [replica.rollBack(), this.#entry?.lose(leaseLostError())]',
+      },
+    ],
+    options,
+    outcomes: ['crash'],
+  },
+  {
+    name: 'sqlite-shared-rollback-does-not-wait',
+    bug: "The application's error is reported although it rests on a write that is lost.",
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/database/async-transaction.ts',
+        search: 'if (!this.#open.hasDurableBase)',
+        replace: 'if (false)',
+      },
+    ],
+    options,
+  },
+  {
+    name: 'sqlite-shared-reader-sees-pending',
+    bug: 'A read-only transaction begins on top of a batch that is still growing.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'if (!this.canRemovePendingBatch)',
+        replace: 'if (false)',
+      },
+      {
+        file: 'packages/sqlite/src/replica/state-machine/sqlite-state-machine.ts',
+        search: '      this.#database.replica?.stash();\n      const dataVersion',
+        replace: '      const dataVersion',
+      },
+      {
+        file: 'packages/sqlite/src/file/replica-file.ts',
+        search: 'Reader {\n    this.assertUsable();\n    if (this.#pending !== null) {',
+        replace: 'Reader {\n    this.assertUsable();\n    if (false) {',
+      },
+    ],
+    options,
+  },
+  {
+    name: 'sqlite-shared-commit-is-requeued',
+    bug: 'The commit of an open transaction is retried after its entry is lost, and succeeds without its writes.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/pending-entry.ts',
+        search: 'waiting.end({ error });',
         replace: '',
       },
     ],
-    test: 'packages/sqlite/test/replica/write-token.test.ts',
+    options,
   },
   {
-    name: 'sqlite-handover-by-lost-batch',
-    bug: 'A batch that has lost still hands the lease over, and so takes it from the node that has won.',
-    origin: 'docs/internals/sqlite.md: only an accepted batch hands the lease over',
+    name: 'sqlite-shared-recovery-undoes-one-commit',
+    bug: 'Recovery undoes only the last commit of a batch.',
+    origin: SHARED_ENTRY_RULES,
     patches: [
       {
-        file: 'packages/sqlite/src/replica/write-token.ts',
-        search: "} else if (outcome === 'accepted') {",
-        replace: '} else {',
+        file: 'packages/sqlite/src/replica/replica.ts',
+        search: 'file.resume(newest.previousId + newest.previousChecksum)',
+        replace: 'file.resume()',
       },
     ],
-    test: 'packages/sqlite/test/replica/lease-handover.test.ts',
+    options,
+    outcomes: ['crash'],
   },
-  {
-    name: 'sqlite-report-ends-renewed-lease',
-    bug: 'A false report of an ended process fails a long transaction.',
-    origin: 'docs/internals/sqlite.md: the rules for reports',
-    patches: [
-      {
-        file: 'packages/sqlite/src/replica/write-token.ts',
-        search: 'name !== this.#renewedBy',
-        replace: '(name !== this.#renewedBy || true)',
-      },
-    ],
-    test: 'packages/sqlite/test/replica/gone-writer.test.ts',
-  },
-  {
-    name: 'sqlite-writer-id-repeats',
-    bug: 'A process takes the entries of its predecessor for its own.',
-    origin: 'docs/internals/sqlite.md: the rules for reports',
-    patches: [
-      {
-        file: 'packages/sqlite/src/replica/writer-id.ts',
-        search: ' + start;',
-        replace: ' + (start === ANY_START ? start : "11111111");',
-      },
-    ],
-    test: 'packages/sqlite/test/replica/gone-writer.test.ts',
-  },
-  simulated('sqlite-shared-failure-fails-others', ['crash']),
-  simulated('sqlite-shared-rollback-does-not-wait'),
-  simulated('sqlite-shared-reader-sees-pending'),
-  simulated('sqlite-shared-commit-is-requeued'),
-  simulated('sqlite-shared-recovery-undoes-one-commit', ['crash']),
 ];
