@@ -46,10 +46,8 @@ export class Renewals {
         settle.resolve(renewed.has(lease));
       }
     } catch (error) {
-      // These errors can be caused by a single lease: either access to that lease is denied, or its renewal needs a log
-      // entry and the disk is full. A leader of release 0.3.0 refuses the entry in that case. Retry each half
-      // separately, so that the other leases survive.
-      const mayConcernOneLease = ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code);
+      // Access may be denied to a single lease. Retry each half separately, so that the other leases survive.
+      const mayConcernOneLease = ConsensusError.is(error) && error.code === 'PERMISSION_DENIED';
       if (round.length > 1 && mayConcernOneLease) {
         const half = Math.ceil(round.length / 2);
         await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);

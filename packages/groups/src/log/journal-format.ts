@@ -109,10 +109,7 @@ type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>;
 /** Separates the parts that `writeChecksum` joins. It cannot occur in their JSON, where line feeds are escaped. */
 const VERDICT_SEPARATOR = '\nverdict:';
 
-/**
- * The placeholder that `writeChecksum` writes for a missing `verdict` if `stuckWork` follows. Release 0.3.0 reads it as
- * the verdict `trusted`: no difference from the other replicas is known.
- */
+/** The placeholder that `writeChecksum` writes for a missing `verdict` if `stuckWork` follows. */
 const NO_VERDICT = '{"divergedFrom":null,"splitAt":null,"agreeing":[],"isCopy":false,"backup":null,"source":null}';
 
 export const stuckWorkSchema: Schema<StuckWork> = is.object<StuckWork>({
@@ -323,8 +320,7 @@ function readSaved(reader: ByteReader): SavedState {
 
 /**
  * Writes the checksum of a replica's state. Two other values are appended to its `method` string as JSON: first
- * `verdict` (the result of comparing the replicas' states), then `stuckWork`. They have no fields of their own so that
- * an older release can read the record after a downgrade: 0.2.0 expects the verdict there, and 0.3.0 ignores the rest.
+ * `verdict` (the result of comparing the replicas' states), then `stuckWork`. A record may lack the last or both.
  */
 function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: ChecksumFields): void {
   const parts: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * The file in which release 0.3.0 kept a second, earlier snapshot. That release also kept the log from that snapshot
- * on, so the log may hold old requests that the deployed code would apply differently. A node removes the file and
+ * A directory of release 0.3.0 has a file with a second, earlier snapshot, and the log from that snapshot on. That log
+ * may hold old requests that the deployed code would apply differently. A node removes the file and
  * those log entries once its state has loaded.
  */
 
