@@ -7,7 +7,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-export const TARGET: URL = new URL('../consensus/src/features/operations/generated/dashboard-page.ts', import.meta.url);
+export const TARGET: URL = new URL('../consensus/src/operations/generated/dashboard-page.ts', import.meta.url);
 
 /** The text of the module. */
 export async function buildPage(): Promise<string> {

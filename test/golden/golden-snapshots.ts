@@ -6,9 +6,9 @@ import {
 } from '../../packages/consensus/src/adapters/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
 import type { Codec } from '../../packages/consensus/src/base/ports/codec.ts';
-import { msgpackCodec } from '../../packages/consensus/src/codec/value/msgpack-codec.ts';
 import { type Entry, membershipEntry, normalEntry } from '../../packages/consensus/src/core/entry.ts';
 import { logId } from '../../packages/consensus/src/core/ids.ts';
+import { msgpackCodec } from '../../packages/consensus/src/data/msgpack-codec.ts';
 import { Driven } from '../../packages/consensus/test/support/driven.ts';
 import { sampleBytes } from '../../packages/testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../packages/testing/src/conformance/sample-entries.ts';

@@ -1,9 +1,9 @@
 /** An on-disk state. */
 
 import type { Codec } from '../../packages/consensus/src/base/ports/codec.ts';
-import { msgpackCodec } from '../../packages/consensus/src/codec/value/msgpack-codec.ts';
 import { membershipEntry, normalEntry } from '../../packages/consensus/src/core/entry.ts';
 import { logId } from '../../packages/consensus/src/core/ids.ts';
+import { msgpackCodec } from '../../packages/consensus/src/data/msgpack-codec.ts';
 import { Driven } from '../../packages/consensus/test/support/driven.ts';
 import { LmdbStateMachine } from '../../packages/lmdb/src/lmdb-state-machine.ts';
 import type { StateReadTransaction } from '../../packages/lmdb/src/state-transaction.ts';

@@ -1,5 +1,6 @@
 /** Durable state machines, which write their state and applied index atomically. */
 
+import { crcOf } from '../../packages/consensus/src/base/crc.ts';
 import { SnapshotError } from '../../packages/consensus/src/base/errors.ts';
 import { FailedRequest } from '../../packages/consensus/src/base/ports/apply-function.ts';
 import type {
@@ -12,7 +13,6 @@ import type {
   StateSnapshot,
 } from '../../packages/consensus/src/base/ports/state-machine.ts';
 import { hex } from '../../packages/consensus/src/codec/checksummed-bytes.ts';
-import { crcOf } from '../../packages/consensus/src/codec/crc.ts';
 import { NO_LOG_ID } from '../../packages/consensus/src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../packages/consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../packages/consensus/src/core/message.ts';

@@ -4,7 +4,7 @@
 
 import type { NodeConfig } from '../../packages/consensus/src/base/config.ts';
 import { withTuning } from '../../packages/consensus/src/base/tuning.ts';
-import type { AutopilotOptions } from '../../packages/consensus/src/features/autopilot.ts';
+import type { AutopilotOptions } from '../../packages/consensus/src/operations/autopilot.ts';
 import type { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
 
 /** The drawn or given settings of a run. */

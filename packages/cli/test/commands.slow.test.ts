@@ -3,7 +3,7 @@ import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, type TestContext, test } from 'node:test';
 import { startNode } from 'zlayer-consensus';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
-import { backUp, compact, contentOf, Workspace, write } from '../../consensus/test/features/offline/durable-cluster.ts';
+import { backUp, compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
 import { addressOf, SILENT } from '../../consensus/test/support/cluster.ts';
 import { InterruptedError, runCli } from '../src/run-cli.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';

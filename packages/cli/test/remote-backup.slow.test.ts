@@ -12,7 +12,7 @@ import { receiveBackup, systemFileSystem } from 'zlayer-consensus/toolkit';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { until } from '../../../test/support/until.ts';
-import { BACKUP_IDLE_MS, BACKUP_TRANSFERS_MAX } from '../../consensus/src/features/operations/send-backup.ts';
+import { BACKUP_IDLE_MS, BACKUP_TRANSFERS_MAX } from '../../consensus/src/operations/send-backup.ts';
 import { closeServer, listen } from '../../consensus/test/adapters/network/http/http-fixture.ts';
 import { SILENT } from '../../consensus/test/support/cluster.ts';
 import { LmdbStateMachine } from '../../lmdb/src/index.ts';

@@ -12,10 +12,10 @@ import { readHelpTexts } from '../../../test/docs/help.ts';
 import { readRepositoryFile } from '../../../test/docs/markdown.ts';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { copySnapshot } from '../../consensus/src/features/offline/backup.ts';
-import { PAGE, PROBES } from '../../consensus/src/features/operations/operations-service.ts';
-import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
-import { ROUTES } from '../../consensus/src/features/operations/routes.ts';
+import { copySnapshot } from '../../consensus/src/offline/backup.ts';
+import { PAGE, PROBES } from '../../consensus/src/operations/operations-service.ts';
+import { prometheusText } from '../../consensus/src/operations/prometheus-text.ts';
+import { ROUTES } from '../../consensus/src/operations/routes.ts';
 import { runCli } from '../src/run-cli.ts';
 import { type CommandResult, fakeTerminal, runCommand } from './fake-terminal.ts';
 

@@ -9,9 +9,9 @@ import { equivalentForms, utf16 } from '../../../test/support/saved-forms.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { until } from '../../../test/support/until.ts';
 import { readMovedMembers, writeMovedMembers } from '../src/adapters/storage/data-directory.ts';
-import { ConsensusClient } from '../src/features/client/consensus-client.ts';
+import { ConsensusClient } from '../src/client/consensus-client.ts';
 import { type CommonNodeOptions, type Logger, startNode } from '../src/index.ts';
-import { clusterStateOf } from '../src/start-permission.ts';
+import { clusterStateOf } from '../src/start/start-permission.ts';
 import { SILENT } from './support/cluster.ts';
 
 function warningsInto(lines: string[]): Logger {

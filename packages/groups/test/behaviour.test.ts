@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type AppHost, appBuilder, reject } from 'zlayer-consensus/app';
-import { untyped } from '../../consensus/test/features/app/support.ts';
+import { untyped } from '../../consensus/test/app/support.ts';
 import { startTestCluster } from '../../testing/src/index.ts';
 import type { Group } from '../src/index.ts';
 import { TestHosts } from './support/test-hosts.ts';

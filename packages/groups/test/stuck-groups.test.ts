@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
+import { prometheusText } from '../../consensus/src/operations/prometheus-text.ts';
 import { besideOldHosts } from './support/old-hosts.ts';
 import { TestHosts } from './support/test-hosts.ts';
 

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
 import { clusterStatus } from '../../consensus/src/node/service/cluster-status.ts';
+import { prometheusText } from '../../consensus/src/operations/prometheus-text.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 const { command, query, define } = appBuilder(() => ({ sold: 0 }));

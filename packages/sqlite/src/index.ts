@@ -1,5 +1,5 @@
 // This import comes first, because it checks the version of Node.js.
-import './sql/system/node-sqlite.ts';
+import './system/node-sqlite.ts';
 
 export type { BackupOptions } from './backup/options.ts';
 export type { BackupPoint, BackupRange, RecoverOptions, RecoveryProgress, RecoveryReport } from './backup/recover.ts';

@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import { MessageChannel } from 'node:worker_threads';
 import { ThreadRpc } from '../src/node/thread/thread-rpc.ts';
 import { awaitWithTimeout } from '../src/replica/waiting-transaction.ts';
-import { SYSTEM_TIME } from '../src/sql/system/pause.ts';
+import { SYSTEM_TIME } from '../src/system/pause.ts';
 
 /** `call` must resolve if `ends` is true, and otherwise wait for its signal. */
 async function assertShared(call: (signal: AbortSignal, ends: boolean) => Promise<unknown>): Promise<void> {

@@ -11,10 +11,10 @@ import { HttpNetwork } from '../../../packages/consensus/src/adapters/network/ht
 import { readJsonFile, writeJsonFile } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
 import { lockDirectory } from '../../../packages/consensus/src/adapters/system/directory-lock.ts';
 import { systemFileSystem } from '../../../packages/consensus/src/adapters/system/system-file-system.ts';
-import { ConsensusClient } from '../../../packages/consensus/src/features/client/index.ts';
-import { backupStorage } from '../../../packages/consensus/src/features/offline/index.ts';
-import { operationsService } from '../../../packages/consensus/src/features/operations/index.ts';
+import { ConsensusClient } from '../../../packages/consensus/src/client/index.ts';
 import { type ConsensusConfig, startNode } from '../../../packages/consensus/src/index.ts';
+import { backupStorage } from '../../../packages/consensus/src/offline/index.ts';
+import { operationsService } from '../../../packages/consensus/src/operations/index.ts';
 import { temporaryDirectory } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
 import { StateEnvironment } from '../../../packages/lmdb/src/state-environment.ts';
 import { duringShortage, exhaustDescriptors, WITHOUT_PRLIMIT, withoutDescriptors } from '../../support/descriptors.ts';

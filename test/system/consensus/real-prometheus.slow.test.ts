@@ -8,7 +8,7 @@ import { createServer, type Server } from 'node:http';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
-import { operationsService } from '../../../packages/consensus/src/features/operations/index.ts';
+import { operationsService } from '../../../packages/consensus/src/operations/index.ts';
 import { closeServer, listen } from '../../../packages/consensus/test/adapters/network/http/http-fixture.ts';
 import { REAL_TIME, startCluster, writeMany } from '../../../packages/consensus/test/support/cluster.ts';
 import { findCodeBlocks, readRepositoryFile } from '../../docs/markdown.ts';

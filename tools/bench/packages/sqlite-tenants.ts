@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { program } from 'commander';
-import { pause } from '../../../packages/sqlite/src/sql/system/pause.ts';
+import { pause } from '../../../packages/sqlite/src/system/pause.ts';
 import { insert, Shops, textsOf } from '../../../packages/sqlite/test/tenant/support.ts';
 import { integer } from '../../shared/command.ts';
 import { inParallel } from '../../shared/in-parallel.ts';

@@ -1,12 +1,12 @@
 /** What the views of a state in memory cost: each command and query with its default, and with its opt-out. */
 // biome-ignore-all lint/suspicious/noExplicitAny: each case has its own state
 
-import { Journal, readUnguarded } from '../../../packages/consensus/src/adapters/storage/memory/journal/journal.ts';
-import { copyOfResult } from '../../../packages/consensus/src/base/copy-data.ts';
+import { appBuilder } from '../../../packages/consensus/src/app/builder.ts';
 import { PROTOCOL_MAX } from '../../../packages/consensus/src/base/ports/network.ts';
 import type { Commands } from '../../../packages/consensus/src/base/ports/state-machine.ts';
 import { NO_MEMBERSHIP } from '../../../packages/consensus/src/core/membership/membership.ts';
-import { appBuilder } from '../../../packages/consensus/src/features/app/builder.ts';
+import { copyOfResult } from '../../../packages/consensus/src/data/copy-data.ts';
+import { Journal, readUnguarded } from '../../../packages/consensus/src/journal/journal.ts';
 import { plainFigure } from '../support/figure.ts';
 import { alternate, chosenCases, type Scenario } from '../support/scenario.ts';
 

@@ -5,8 +5,8 @@ import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/stor
 import { FileLogStore } from '../../../packages/consensus/src/adapters/storage/wal/file-log-store.ts';
 import type { Codec } from '../../../packages/consensus/src/base/ports/codec.ts';
 import type { Network } from '../../../packages/consensus/src/base/ports/network.ts';
-import { msgpackCodec } from '../../../packages/consensus/src/codec/value/msgpack-codec.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import { msgpackCodec } from '../../../packages/consensus/src/data/msgpack-codec.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';

@@ -23,7 +23,7 @@ const authorize: Authorize = (_identity, { argument }) =>
   Object(argument).command !== 'protect' && Object(argument).query !== 'reveal';
 
 export const target: FuzzTarget = requestTarget<(directory: string) => NodeApp<unknown, unknown>>({
-  sources: ['consensus/src/features/app'],
+  sources: ['consensus/src/app'],
   variants: [() => inMemory, (directory) => lmdbApp(onDisk, { directory })],
   async start(options, appIn) {
     const node = await startNode({ ...options, authorize, app: appIn(join(options.directory, 'state')) });

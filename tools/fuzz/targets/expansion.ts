@@ -1,12 +1,8 @@
 /** Checks that a request which a node accepts from a client stands for work in proportion to its bytes, by counting. */
 import { types } from 'node:util';
 import { SerializationError } from '../../../packages/consensus/src/base/errors.ts';
-import {
-  checkExpansion,
-  FREE_HOLES,
-  REPETITIONS_MAX,
-} from '../../../packages/consensus/src/codec/value/check-expansion.ts';
-import { msgpackCodec } from '../../../packages/consensus/src/codec/value/msgpack-codec.ts';
+import { checkExpansion, FREE_HOLES, REPETITIONS_MAX } from '../../../packages/consensus/src/data/check-expansion.ts';
+import { msgpackCodec } from '../../../packages/consensus/src/data/msgpack-codec.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { mutateBytes } from '../mutate-bytes.ts';
 import { Finding, type FrameOutcome } from '../run/target.ts';

@@ -32,8 +32,8 @@ import {
   METHODS,
   type MethodName,
 } from '../../../packages/consensus/src/codec/rpc/methods.ts';
-import { msgpackCodec } from '../../../packages/consensus/src/codec/value/msgpack-codec.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
+import { msgpackCodec } from '../../../packages/consensus/src/data/msgpack-codec.ts';
 import type { FormatName } from '../recording/recording.ts';
 import { repairCallBody, repairChecksummed, repairMessage, repairRecords, repairRequest } from '../repair.ts';
 import { Finding, type FrameOutcome } from '../run/target.ts';

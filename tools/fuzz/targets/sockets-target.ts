@@ -2,7 +2,7 @@
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
-import { startNode } from '../../../packages/consensus/src/start-node.ts';
+import { startNode } from '../../../packages/consensus/src/start/start-node.ts';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { recordCluster } from '../recording/record-cluster.ts';
 import { Finding, type FuzzTarget } from '../run/target.ts';

@@ -1,9 +1,9 @@
 /** Bugs that make a timer, an effect or a migration run twice, early or never. */
 import type { AnyMutant } from '../mutant.ts';
 
-const EXECUTOR = 'packages/consensus/src/features/app/executor.ts';
-const TRANSACTION = 'packages/consensus/src/adapters/storage/memory/journal/transaction.ts';
-const JOURNAL_TESTS = 'packages/consensus/test/adapters/storage/memory/journal';
+const EXECUTOR = 'packages/consensus/src/app/executor.ts';
+const TRANSACTION = 'packages/consensus/src/journal/transaction.ts';
+const JOURNAL_TESTS = 'packages/consensus/test/journal';
 const LOG_TIME = 'packages/consensus/src/core/role/log-time.ts';
 
 const IGNORES_SPLIT = { file: LOG_TIME, search: 'CLOCK_SPLIT_MS = 60_000', replace: 'CLOCK_SPLIT_MS = Infinity' };
@@ -76,7 +76,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     origin: 'the hazard of any index that is derived from the state',
     patches: [
       {
-        file: 'packages/consensus/src/features/app/memory-store.ts',
+        file: 'packages/consensus/src/app/memory-store.ts',
         search: 'await tables.buildIndexes(new Slices(clock, timers));',
         replace: '',
       },
@@ -96,7 +96,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
       },
       // Recording an attempt also shows that an inherited effect has completed.
       {
-        file: 'packages/consensus/src/features/app/effect-runner.ts',
+        file: 'packages/consensus/src/app/effect-runner.ts',
         search: 'row.id <= (this.#inheritedUpTo ?? 0)',
         replace: 'row.id < 0 && this.#inheritedUpTo !== null',
       },

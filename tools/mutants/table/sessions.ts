@@ -72,7 +72,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
     origin: 'a hazard of batching',
     patches: [
       {
-        file: 'packages/consensus/src/features/client/shared-timeout.ts',
+        file: 'packages/consensus/src/client/shared-timeout.ts',
         search: 'Math.floor(deadlineMs) === Math.floor(first.deadlineMs)',
         replace: 'deadlineMs > 0',
       },

@@ -3,9 +3,9 @@
  * commands update in log order. It also has a ledger, on which commands fail.
  */
 
+import { appBuilder } from '../../../packages/consensus/src/app/builder.ts';
+import type { CommandTaking } from '../../../packages/consensus/src/app/handlers.ts';
 import type { Term } from '../../../packages/consensus/src/core/ids.ts';
-import { appBuilder } from '../../../packages/consensus/src/features/app/builder.ts';
-import type { CommandTaking } from '../../../packages/consensus/src/features/app/handlers.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';

@@ -4,8 +4,8 @@
  * node, whether it has kept running, replayed its log or restored a snapshot.
  */
 
+import { type Rejection, reject } from '../../../packages/consensus/src/app/result.ts';
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
-import { type Rejection, reject } from '../../../packages/consensus/src/features/app/result.ts';
 
 /** Enough for a snapshot to guard the `Map`, and for the journal to keep the order of its keys. */
 const ACCOUNT_COUNT = 64;

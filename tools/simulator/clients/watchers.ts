@@ -5,8 +5,8 @@
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { sleep } from '../../../packages/consensus/src/base/retry.ts';
-import type { Watch } from '../../../packages/consensus/src/base/watch.ts';
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
+import type { Watch } from '../../../packages/consensus/src/node/methods/watch.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';

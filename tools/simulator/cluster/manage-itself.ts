@@ -1,6 +1,6 @@
 import { UnreachableError } from '../../../packages/consensus/src/base/errors.ts';
-import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/features/autopilot.ts';
-import { type JoinClient, joinCluster } from '../../../packages/consensus/src/features/join-cluster.ts';
+import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/operations/autopilot.ts';
+import { type JoinClient, joinCluster } from '../../../packages/consensus/src/start/join-cluster.ts';
 import { callNode } from './call-node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { KvNode, SimNode } from './sim-node.ts';

@@ -1,11 +1,11 @@
 /** The releases of a small billing application, as an `apply` function and as typed commands. */
 
 import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
+import { appBuilder } from '../../../packages/consensus/src/app/builder.ts';
 import { StorageError } from '../../../packages/consensus/src/base/errors.ts';
 import type { Migrations } from '../../../packages/consensus/src/base/migrations.ts';
 import type { ApplyContext } from '../../../packages/consensus/src/base/ports/apply-function.ts';
 import type { StateMachine } from '../../../packages/consensus/src/base/ports/state-machine.ts';
-import { appBuilder } from '../../../packages/consensus/src/features/app/builder.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 

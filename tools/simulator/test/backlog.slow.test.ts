@@ -4,7 +4,7 @@ import { describe, mock, test } from 'node:test';
 import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
 import { BusyError, ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
-import { ConsensusClient } from '../../../packages/consensus/src/features/client/consensus-client.ts';
+import { ConsensusClient } from '../../../packages/consensus/src/client/consensus-client.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
 import { SILENT } from '../../../packages/consensus/test/support/cluster.ts';
 import { memoryKind } from '../../../packages/groups/src/index.ts';

@@ -5,10 +5,10 @@
  * that a notice counts only between clusters of one name.
  */
 
+import { crcOfText } from '../base/crc.ts';
 import { withTimeout } from '../base/deadline.ts';
 import type { Environment } from '../base/environment.ts';
 import { type Envelope, isClientId, type Network, type Peer } from '../base/ports/network.ts';
-import { crcOfText } from '../codec/crc.ts';
 import { callPeer } from '../codec/rpc/methods.ts';
 
 const NOTICE_PREFIX = 'notice-';

@@ -9,8 +9,8 @@
  * bytes must never change, so that every release can recognize the formats of other releases.
  */
 
+import { CRC_BYTES, crcIn, crcOf } from '../base/crc.ts';
 import { ByteReader, ByteWriter, type MakeError, putU32 } from './bytes.ts';
-import { CRC_BYTES, crcIn, crcOf } from './crc.ts';
 import { rejectNewerFormat } from './format-version.ts';
 
 /** The number and current version of each format. A number is never reused. */

@@ -10,6 +10,8 @@
  * ```
  */
 
+import { ByteSlabs, SHARED_BYTES_MAX } from '../base/byte-slabs.ts';
+import { CRC_BYTES, crcIn } from '../base/crc.ts';
 import {
   blankEntry,
   type Entry,
@@ -19,10 +21,8 @@ import {
   normalEntry,
 } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
-import { ByteSlabs, SHARED_BYTES_MAX } from './byte-slabs.ts';
 import { corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
-import { CRC_BYTES, crcIn } from './crc.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
 
 export const RECORD_HEADER_BYTES = 36;

@@ -3,11 +3,11 @@
  * the same spacing as in a batch (`batch.ts`), so that one copy moves them all into the batch.
  */
 
+import type { ValueCodec } from '../data/msgpack-codec.ts';
+import { REQUEST_RULES } from '../data/value-format.ts';
+import { ValueWriter } from '../data/value-writer.ts';
 import { REQUEST_PREFIX_BYTES, type RequestRange } from './batch.ts';
 import { PLAIN, PLAIN_HEADER_BYTES } from './session-bytes.ts';
-import type { ValueCodec } from './value/msgpack-codec.ts';
-import { REQUEST_RULES } from './value/value-format.ts';
-import { ValueWriter } from './value/value-writer.ts';
 
 /** Beyond this size, a new buffer is started. Requests that were already encoded stay in the old buffer. */
 const REUSED_BYTES_MAX: number = 2 * 1024 * 1024;

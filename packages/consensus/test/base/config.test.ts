@@ -9,8 +9,8 @@ import {
   resolveNodeConfig,
 } from '../../src/base/config.ts';
 import { ConfigError } from '../../src/base/errors.ts';
-import { checkNode } from '../../src/base/node-info.ts';
 import { withTuning } from '../../src/base/tuning.ts';
+import { checkNode } from '../../src/node/membership/node-info.ts';
 
 function problemsOf(config: object): string[] {
   try {

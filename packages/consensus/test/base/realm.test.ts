@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { runInNewContext } from 'node:vm';
-import { copyOfData } from '../../src/base/copy-data.ts';
 import { assertSynchronous } from '../../src/base/ports/apply-function.ts';
 import { isError } from '../../src/base/realm.ts';
-import { ValueCodec } from '../../src/codec/value/msgpack-codec.ts';
+import { copyOfData } from '../../src/data/copy-data.ts';
+import { ValueCodec } from '../../src/data/msgpack-codec.ts';
 
 const DATA = `({
   list: [1, { a: null }], map: new Map([['a', new Set([1])]]), date: new Date(5),

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startTestCluster } from '../../../testing/src/cluster/test-cluster.ts';
+import { appBuilder } from '../../src/app/builder.ts';
 import { ProtocolError } from '../../src/base/errors.ts';
-import { appBuilder } from '../../src/features/app/builder.ts';
 import { handleOf } from '../../src/node/handles/node-handle.ts';
 
 const HOUR_MS = 3_600_000;

@@ -10,7 +10,7 @@ import type { Network } from '../../src/base/ports/network.ts';
 import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { startReleases } from '../features/app/support.ts';
+import { startReleases } from '../app/support.ts';
 import { addressOf, NodeCluster } from '../support/cluster.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { override } from '../support/override.ts';

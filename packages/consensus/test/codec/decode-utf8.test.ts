@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeUtf8 } from '../../src/codec/value/value-reader.ts';
+import { decodeUtf8 } from '../../src/data/value-reader.ts';
 
 test('decodes any range of a Uint8Array as Buffer does', () => {
   const buffer = Buffer.from('a text that is long enough, and then größer');

@@ -4,9 +4,9 @@ import { test } from 'node:test';
 import { FailedRequest } from '../../src/base/ports/apply-function.ts';
 import { encodeBatch, NO_TAG } from '../../src/codec/batch.ts';
 import { recordOf } from '../../src/codec/record.ts';
-import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
 import { blankEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
+import { msgpackCodec } from '../../src/data/msgpack-codec.ts';
 import { toCachedResponse } from '../../src/engine/apply/session-responses.ts';
 
 const ID = logId(1, 1);

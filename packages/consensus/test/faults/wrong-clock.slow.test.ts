@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { startTestCluster } from '../../../testing/src/cluster/test-cluster.ts';
-import { appBuilder } from '../../src/features/app/builder.ts';
+import { appBuilder } from '../../src/app/builder.ts';
 
 const DAY_MS = 86_400_000;
 const YEAR_MS = 365 * DAY_MS;

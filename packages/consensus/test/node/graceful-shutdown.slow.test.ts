@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
 import { NODE_COMMAND, NodeProcess } from '../../../../test/support/node-process.ts';
-import { ConsensusClient } from '../../src/features/client/index.ts';
+import { ConsensusClient } from '../../src/client/index.ts';
 import { stopOnSignals } from '../../src/index.ts';
 
 /** Sends itself SIGTERM during a request that it never completes. */

@@ -5,8 +5,9 @@ import { firstStart } from '../../../../test/support/first-start.ts';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { until } from '../../../../test/support/until.ts';
-import { ConsensusClient } from '../../src/features/client/consensus-client.ts';
-import { type CommonNodeOptions, createNode } from '../../src/start-node.ts';
+import { ConsensusClient } from '../../src/client/consensus-client.ts';
+import type { CommonNodeOptions } from '../../src/start/options.ts';
+import { createNode } from '../../src/start/start-node.ts';
 import { asOldRelease, pretendServersRemote, startBalancer } from '../adapters/network/http/token-servers.ts';
 import { SILENT } from '../support/cluster.ts';
 

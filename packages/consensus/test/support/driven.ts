@@ -3,8 +3,8 @@ import { StateDriver } from '../../../testing/src/conformance/state-machine/stat
 import type { Codec } from '../../src/base/ports/codec.ts';
 import type { StoreIdentity } from '../../src/base/ports/log-store.ts';
 import type { AppliedState, StateMachine } from '../../src/base/ports/state-machine.ts';
-import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
+import { msgpackCodec } from '../../src/data/msgpack-codec.ts';
 
 export class Driven<Request, Response, View = unknown> extends StateDriver<
   Request,

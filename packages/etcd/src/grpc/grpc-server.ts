@@ -1,7 +1,7 @@
 /** Routes gRPC calls to their handlers and tracks the calls that shutdown waits for. */
 import type { IncomingHttpHeaders } from 'node:http2';
+import { after, every } from '../system/timers.ts';
 import { type MethodDescription, methodsOf } from '../wire/schema.ts';
-import { after, every } from '../wire/system/timers.ts';
 import { CallMetrics } from './call-metrics.ts';
 import { type Call, type CallListener, endCall, GrpcCall, MessageReader } from './grpc-call.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';

@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, MembershipError } from 'zlayer-consensus';
 import { systemClock } from 'zlayer-consensus/toolkit';
 import { StatusError, status } from '../grpc/status.ts';
-import { every, randomId } from '../wire/system/timers.ts';
+import { every, randomId } from '../system/timers.ts';
 import type { Member } from './member.ts';
 import {
   findMember,

@@ -14,8 +14,8 @@ import {
   type SingleResponse,
 } from 'zlayer-coordination/store';
 import { rejection, statusOfWrite } from '../grpc/status.ts';
+import { afterThisTick } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
-import { afterThisTick } from '../wire/system/timers.ts';
 import { type AuthState, NO_AUTH } from './auth/auth-state.ts';
 import { type TokenExtensions, withExtended } from './auth/tokens.ts';
 import { type Database, DatabaseSpace } from './database-space.ts';

@@ -1,5 +1,5 @@
 /** Automatic compaction by age or by revision count, like the two values of etcd's `--auto-compaction-mode`. */
-import { every } from '../wire/system/timers.ts';
+import { every } from '../system/timers.ts';
 import type { Member } from './member.ts';
 
 const SAMPLES_PER_PERIOD = 10;

@@ -1,6 +1,6 @@
 /** Takes the measurements that no request triggers. */
 import { systemClock } from 'zlayer-consensus/toolkit';
-import { every } from '../wire/system/timers.ts';
+import { every } from '../system/timers.ts';
 import type { Member } from './member.ts';
 
 const SAMPLE_INTERVAL_MS = 1000;

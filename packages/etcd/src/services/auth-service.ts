@@ -16,7 +16,7 @@ import {
 import { decodeHash, Passwords } from '../member/auth/passwords.ts';
 import type { Tokens } from '../member/auth/tokens.ts';
 import type { Caller, Member } from '../member/member.ts';
-import { randomSecret } from '../wire/system/timers.ts';
+import { randomSecret } from '../system/timers.ts';
 import { cancellable, unary } from './methods.ts';
 
 type Named<Field extends string> = Readonly<Record<Field, string>>;

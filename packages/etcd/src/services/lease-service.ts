@@ -4,8 +4,8 @@ import type { Service } from '../grpc/grpc-server.ts';
 import { rejection } from '../grpc/status.ts';
 import { scanLeasedKeys, scanLeases } from '../member/kv/scan-keys.ts';
 import type { Member } from '../member/member.ts';
+import { randomId } from '../system/timers.ts';
 import type { LeaseGrantMessage, LeaseMessage, LeaseTimeToLiveMessage } from '../wire/messages.ts';
-import { randomId } from '../wire/system/timers.ts';
 import { type BidiCall, bidiStream, cancellable, type Listener, unary } from './methods.ts';
 
 export function leaseService(member: Member): Service {

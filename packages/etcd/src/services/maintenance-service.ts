@@ -8,7 +8,7 @@ import { hashKeys } from '../member/kv/scan-keys.ts';
 import type { Member } from '../member/member.ts';
 import { findMember, listedIdOf } from '../member/member-list.ts';
 import { etcdDatabase } from '../snapshot/etcd-database.ts';
-import { nextTurn } from '../wire/system/timers.ts';
+import { nextTurn } from '../system/timers.ts';
 import { API_VERSION } from '../wire/version.ts';
 import { stream, unary } from './methods.ts';
 

@@ -4,7 +4,7 @@ import type { Call } from '../grpc/grpc-call.ts';
 import type { Handler } from '../grpc/grpc-server.ts';
 import { StatusError, status } from '../grpc/status.ts';
 import type { Caller, Member } from '../member/member.ts';
-import { every } from '../wire/system/timers.ts';
+import { every } from '../system/timers.ts';
 
 /** Handles one request. A thrown error ends the call with the status from `statusOf`. */
 export type Unary<Request> = (request: Request, caller: Caller) => object | Promise<object>;

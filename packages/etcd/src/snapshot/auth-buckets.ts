@@ -1,7 +1,7 @@
 /** Converts the users and roles to and from the three buckets in which etcd stores them. */
 import type { AuthRole, AuthState, AuthUser } from '../member/auth/auth-state.ts';
+import { randomSecret } from '../system/timers.ts';
 import { decodeMessage, encodeMessage } from '../wire/schema.ts';
-import { randomSecret } from '../wire/system/timers.ts';
 import type { BoltReader, BoltRow } from './bolt-reader.ts';
 
 interface StoredUser extends AuthUser {

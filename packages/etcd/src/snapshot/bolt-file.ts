@@ -4,7 +4,7 @@
  * sizes of the values before any value is read.
  */
 import { KEYS_PER_STEP } from 'zlayer-coordination/store';
-import { nextTurn } from '../wire/system/timers.ts';
+import { nextTurn } from '../system/timers.ts';
 import {
   branchPage,
   bucketHeader,

@@ -1,10 +1,11 @@
 /**
  * Collects the leases for a snapshot without blocking the event loop. Like etcd, it orders them by their unsigned IDs.
  */
+import { firstNotBefore } from 'zlayer-consensus/toolkit';
 import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination/store';
 import { scanLeases } from '../member/kv/scan-keys.ts';
+import { nextTurn } from '../system/timers.ts';
 import { encodeMessage } from '../wire/schema.ts';
-import { nextTurn } from '../wire/system/timers.ts';
 import type { Bucket } from './bolt-file.ts';
 
 type Lease = Pick<LeaseState, 'lease' | 'ttlMs'>;
@@ -71,16 +72,7 @@ export class LeaseRows {
 
   /** Returns the position in `#scanned` at which `lease` is, or would have to be inserted. */
   #indexOf(lease: bigint): number {
-    let [low, high] = [0, this.#scanned.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      const isBefore = unsigned(this.#scanned[middle]?.lease ?? 0n) < unsigned(lease);
-      if (isBefore) {
-        low = middle + 1;
-      } else {
-        high = middle;
-      }
-    }
-    return low;
+    const isBefore = (at: number): boolean => unsigned(this.#scanned[at]?.lease ?? 0n) < unsigned(lease);
+    return firstNotBefore(0, this.#scanned.length, isBefore);
   }
 }

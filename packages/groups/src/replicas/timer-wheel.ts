@@ -5,7 +5,7 @@
  */
 
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
-import { callAll } from 'zlayer-consensus/toolkit';
+import { callAll, firstNotBefore } from 'zlayer-consensus/toolkit';
 
 /** Rounding delays a timer by at most this share of its delay, or by 1 ms if that is more. */
 const LATENESS_SHARE = 1 / 8;
@@ -69,17 +69,7 @@ export class TimerWheel implements Timers {
 
   /** Returns the position of the first slot that is due at or before `dueMs`. */
   #positionOf(dueMs: number): number {
-    let low = 0;
-    let high = this.#slots.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#slots[middle]?.dueMs ?? 0) > dueMs) {
-        low = middle + 1;
-      } else {
-        high = middle;
-      }
-    }
-    return low;
+    return firstNotBefore(0, this.#slots.length, (at) => (this.#slots[at]?.dueMs ?? 0) > dueMs);
   }
 
   readonly #remove = (slot: Slot): void => {

@@ -9,7 +9,7 @@ import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../test/support/until.ts';
-import { contentOf } from '../../../consensus/test/features/offline/durable-cluster.ts';
+import { contentOf } from '../../../consensus/test/offline/durable-cluster.ts';
 import { convertStoppedCluster, type TableWriter } from '../../src/index.ts';
 import type { ShopNodeOptions } from './shop-node.ts';
 

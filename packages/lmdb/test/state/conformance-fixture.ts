@@ -2,7 +2,7 @@
 import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { msgpackCodec } from '../../../consensus/src/codec/value/msgpack-codec.ts';
+import { msgpackCodec } from '../../../consensus/src/data/msgpack-codec.ts';
 import type { StateMachineSuiteOptions } from '../../../testing/src/conformance/state-machine/context.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 

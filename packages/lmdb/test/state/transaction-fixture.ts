@@ -2,9 +2,9 @@
 
 import type { TestContext } from 'node:test';
 import { FailedRequest } from '../../../consensus/src/base/ports/apply-function.ts';
-import { msgpackCodec } from '../../../consensus/src/codec/value/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
+import { msgpackCodec } from '../../../consensus/src/data/msgpack-codec.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import type { StateReadTransaction, StateTransaction } from '../../src/state-transaction.ts';

@@ -7,7 +7,7 @@ import { type Logger, StorageError } from 'zlayer-consensus';
 import { backgroundTimers } from 'zlayer-consensus/toolkit';
 import { readOffset } from '../replica/position-offset.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
-import { nowMs, pause, within } from '../sql/system/pause.ts';
+import { nowMs, pause, within } from '../system/pause.ts';
 import type { Point } from './format.ts';
 import type { RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';

@@ -3,7 +3,7 @@ import type { S3Client } from '@aws-sdk/client-s3';
 import type { Command } from 'commander';
 import { type BackupPoint, listBackups, type RecoveryProgress, recoverDatabase } from '../backup/recover.ts';
 import type { BackupStore } from '../backup/store.ts';
-import { nowMs } from '../sql/system/pause.ts';
+import { nowMs } from '../system/pause.ts';
 import { parseEndpoint, parseName, parsePath, parsePosition, parseStore, parseTime } from './arguments.ts';
 
 interface StoreOptions {

@@ -7,7 +7,7 @@
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { SnapshotError } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
-import { nowMs, pause } from '../sql/system/pause.ts';
+import { nowMs, pause } from '../system/pause.ts';
 import { encodeCopyEnd } from './copy-format.ts';
 import { type Checksum, pagesOf } from './page-checksums.ts';
 import type { Batch, PageReader } from './page-reader.ts';

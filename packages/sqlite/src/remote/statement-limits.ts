@@ -4,7 +4,7 @@
  */
 import type { ReadOptions } from 'zlayer-consensus';
 import type { Connection } from '../sql/connection.ts';
-import { nowMs, pause } from '../sql/system/pause.ts';
+import { nowMs, pause } from '../system/pause.ts';
 
 const SQLITE_INTERRUPT = 9;
 /** Once remote statements have run for this long in one turn of the event loop, the rest wait for the next turn. */

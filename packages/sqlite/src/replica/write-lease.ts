@@ -3,7 +3,7 @@
  * lease for reads. `WriteToken` separately tracks who has the lease according to the log, where it may have expired.
  * docs/internals/sqlite.md has a diagram of the states.
  */
-import type { Time } from '../sql/system/pause.ts';
+import type { Time } from '../system/pause.ts';
 import { encodeEnvelope } from './envelope.ts';
 import { RENEWAL_INTERVAL_MS } from './write-token.ts';
 

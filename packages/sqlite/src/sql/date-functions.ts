@@ -5,13 +5,13 @@
  */
 import type { StatementSync } from 'node:sqlite';
 import { BusyError } from 'zlayer-consensus';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { skipGap } from './check-statement.ts';
 import { recordingError } from './lost-errors.ts';
 import { SHORT_LENGTH_MAX } from './prepare.ts';
 import { hasResultCode } from './result-codes.ts';
 import type { SqlValue } from './sql.ts';
 import type { SqlClock, SqlTime } from './sql-clock.ts';
-import { DatabaseSync } from './system/node-sqlite.ts';
 
 interface DateFunction {
   /** The function of SQLite that computes the result. */

@@ -3,7 +3,7 @@
  * the whole schema. But each holds file descriptors, the schema and up to 2 MB of cached pages.
  */
 import { withoutCaller } from 'zlayer-consensus/toolkit';
-import { after, nowMs } from './system/pause.ts';
+import { after, nowMs } from '../system/pause.ts';
 
 /** This many connections are kept for any length of time, unless the process runs out of file descriptors. */
 export const IDLE_READERS_MIN = 16;

@@ -8,8 +8,9 @@
  * that version to the row, so the warning about the index remains even after all nodes have returned to the first
  * version. Each change of the table also changes the schema version, which tells connections to read the table again.
  */
+
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { quoteName } from './sql.ts';
-import { DatabaseSync } from './system/node-sqlite.ts';
 
 export const SQLITE_VERSION: string = readVersion();
 

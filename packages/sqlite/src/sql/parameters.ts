@@ -1,8 +1,8 @@
 /** Matches values to the parameters of a statement. `node:sqlite` would bind NULL to a parameter that has no value. */
 
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { QUOTED } from './check-statement.ts';
 import { checkValue, type Sql, type SqlValue, toBindable } from './sql.ts';
-import { DatabaseSync } from './system/node-sqlite.ts';
 
 /**
  * The parameters of a statement, in SQLite's numbering: https://sqlite.org/lang_expr.html#parameters. Each element is

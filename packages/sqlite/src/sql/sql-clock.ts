@@ -2,7 +2,7 @@
 import type { ClockOffset } from 'zlayer-consensus/extension';
 import type { Clock, Timers } from 'zlayer-consensus/ports';
 import { whenAborted } from 'zlayer-consensus/toolkit';
-import { SYSTEM_CLOCK } from './system/pause.ts';
+import { SYSTEM_CLOCK } from '../system/pause.ts';
 
 /** A clock that is wrong by at most this is used as it is. It is the resolution of CURRENT_TIMESTAMP. */
 const CLOCK_ERROR_MAX_MS = 1000;

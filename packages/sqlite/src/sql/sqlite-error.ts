@@ -6,9 +6,9 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError } from 'zlayer-consensus';
 import { isError } from 'zlayer-consensus/toolkit';
+import { findTemporaryFolder } from '../system/temporary-folder.ts';
 import { DESCRIPTOR_SHORTAGE, relieveShortage } from './descriptor-shortage.ts';
 import { primaryCodeOf } from './result-codes.ts';
-import { findTemporaryFolder } from './system/temporary-folder.ts';
 
 const ROW_ID_MAX = 2n ** 63n - 1n;
 

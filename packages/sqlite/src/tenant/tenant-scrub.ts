@@ -8,7 +8,7 @@ import { hashInSteps, scrubFile } from '../file/scrub.ts';
 import { FileMarkers } from '../node/copy/file-markers.ts';
 import { NodeMetadata, type SavedPosition } from '../replica/state-machine/node-metadata.ts';
 import { isCorruption } from '../sql/errors.ts';
-import { nextTurn } from '../sql/system/pause.ts';
+import { nextTurn } from '../system/pause.ts';
 import type { TenantFile } from './tenant-file.ts';
 
 /**

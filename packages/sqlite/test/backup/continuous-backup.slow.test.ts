@@ -6,7 +6,7 @@ import { until } from '../../../../test/support/until.ts';
 import { parseSnapshotKey } from '../../src/backup/format.ts';
 import { LogSource } from '../../src/backup/log-source.ts';
 import { type Database, listBackups, recoverDatabase, sql } from '../../src/index.ts';
-import { pause } from '../../src/sql/system/pause.ts';
+import { pause } from '../../src/system/pause.ts';
 import { flipBit } from '../support/damage.ts';
 import { CONFIG, newCluster, SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CreateBucketCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
-import { nowMs, pause } from '../../src/sql/system/pause.ts';
+import { nowMs, pause } from '../../src/system/pause.ts';
 import { BUCKET, CREDENTIALS, clientFor } from './store-option.ts';
 
 const START_TIMEOUT_MS = 120_000;

@@ -7,7 +7,7 @@ import { drizzle } from 'drizzle-orm/libsql/http';
 import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core';
 import { sql } from '../../src/index.ts';
 import { Turns } from '../../src/remote/statement-limits.ts';
-import { pause } from '../../src/sql/system/pause.ts';
+import { pause } from '../../src/system/pause.ts';
 import type { TestOptions } from '../support/databases.ts';
 import { codesOf, countTo, NEEDS_EXTENSION, pipeline, post, SLOW_ROWS, serveAlone, textsIn } from './support.ts';
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { WriteLease } from '../../src/replica/write-lease.ts';
 import { RENEWAL_INTERVAL_MS } from '../../src/replica/write-token.ts';
-import { SYSTEM_TIME } from '../../src/sql/system/pause.ts';
+import { SYSTEM_TIME } from '../../src/system/pause.ts';
 import { mockTime } from '../support/mock-time.ts';
 
 function recordedLease(): { readonly lease: WriteLease; readonly calls: readonly string[] } {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Linger, REMOTE_LINGER_MS } from '../../src/replica/linger.ts';
-import { SYSTEM_TIME } from '../../src/sql/system/pause.ts';
+import { SYSTEM_TIME } from '../../src/system/pause.ts';
 import { mockTime } from '../support/mock-time.ts';
 
 describe('the linger', () => {

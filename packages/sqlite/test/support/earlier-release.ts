@@ -18,8 +18,9 @@ export function extractRelease(commit: string, packages: readonly string[]): str
   const paths = names.flatMap((name) => [`packages/${name}/src`, `packages/${name}/package.json`]);
   execFileSync('git', ['archive', `--output=${join(folder, 'source.tar')}`, commit, ...paths], { cwd: ROOT });
   execFileSync('tar', ['xf', 'source.tar'], { cwd: folder });
-  const dashboard = 'packages/consensus/src/features/operations/generated';
-  cpSync(join(ROOT, dashboard), join(folder, dashboard), { recursive: true });
+  // The releases up to 0.9.0 import the dashboard's page from the folder `features`.
+  const page = (parent: string): string => `packages/consensus/src/${parent}operations/generated`;
+  cpSync(join(ROOT, page('')), join(folder, page('features/')), { recursive: true });
   mkdirSync(join(folder, 'node_modules'));
   for (const name of names) {
     symlinkSync(`../packages/${name}`, join(folder, `node_modules/zlayer-${name}`));

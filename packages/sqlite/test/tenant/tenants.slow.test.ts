@@ -9,7 +9,7 @@ import { until } from '../../../../test/support/until.ts';
 import { SEAL } from '../../../groups/src/upkeep/deletion.ts';
 import { sql } from '../../src/index.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
-import { DatabaseSync } from '../../src/sql/system/node-sqlite.ts';
+import { DatabaseSync } from '../../src/system/node-sqlite.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
 import { insert, Shops, textsOf } from './support.ts';
 

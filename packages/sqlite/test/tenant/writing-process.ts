@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { startHost } from 'zlayer-groups';
 import { sql } from '../../src/index.ts';
-import { pause } from '../../src/sql/system/pause.ts';
+import { pause } from '../../src/system/pause.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
 import { SILENT } from '../support/databases.ts';
 import { CONFIG, MIGRATIONS } from './support.ts';

@@ -1,6 +1,6 @@
 /**
  * The rules that reconcile a node's log with its snapshot and its state machine after a restart. A start executes the
- * plan (`engine/recovery`), and the offline tools report it (`features/offline`), so the two cannot disagree.
+ * plan (`engine/recovery`), and the offline tools report it (`offline`), so the two cannot disagree.
  *
  * The first step is to restore the newest snapshot, if `shouldRestore` says so; a corrupt block in it stops the start.
  * `planRecovery` then compares the log with the last applied entry ("it" in the table):

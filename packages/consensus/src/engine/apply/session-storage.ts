@@ -19,12 +19,13 @@
  *   block    = length : u32 | checksummed records, each as name and bytes
  * ```
  */
+
+import { crcOf } from '../../base/crc.ts';
 import { CorruptionError } from '../../base/errors.ts';
 import type { Codec } from '../../base/ports/codec.ts';
 import type { AppliedState, ContentChecksum, StateRecord, StateSnapshot } from '../../base/ports/state-machine.ts';
 import { ByteReader, ByteWriter } from '../../codec/bytes.ts';
 import { beginChecksummed, finishChecksummed, hex } from '../../codec/checksummed-bytes.ts';
-import { crcOf } from '../../codec/crc.ts';
 import { UNACKNOWLEDGED_MAX } from '../../codec/session-bytes.ts';
 import { LENGTH_BYTES, SESSIONS_FORMAT } from '../../codec/snapshot-records.ts';
 import { decodeCachedResponse, encodeCachedResponse } from './session-responses.ts';

@@ -7,13 +7,13 @@ import { whenAborted } from '../../base/abort.ts';
 import type { TimeLimit } from '../../base/deadline.ts';
 import type { Environment } from '../../base/environment.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../../base/errors.ts';
-import { ExpiryTimer } from '../../base/expiry-timer.ts';
-import { IndexQueue } from '../../base/index-queue.ts';
-import { SerialMap } from '../../base/serial-map.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 import { type AdmissionControl, type CallerLocation, Ticket } from './admission.ts';
+import { ExpiryTimer } from './expiry-timer.ts';
+import { IndexQueue } from './index-queue.ts';
 import type { LeaderHint } from './rejection-error.ts';
+import { SerialMap } from './serial-map.ts';
 
 /** Describes what a call waits for. All calls of one kind share the same object. */
 export interface CallKind {

@@ -1,13 +1,13 @@
 /** Linearizable reads (thesis §6.4): obtain a read index from the leader, then wait until this node has applied it. */
 
 import type { TimeLimit } from '../../base/deadline.ts';
-import { SerialMap } from '../../base/serial-map.ts';
 import type { Effect } from '../../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { Input, ReadPolicy } from '../../core/input.ts';
 import type { ServiceGate } from '../service-gate.ts';
 import { type CallKind, type Calls, IndexWaiters } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
+import { SerialMap } from './serial-map.ts';
 
 /** A read is linearizable once the state includes `readLogId`. */
 export interface ReadPosition {

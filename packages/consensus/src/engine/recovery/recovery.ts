@@ -11,7 +11,6 @@ import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/lo
 import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
 import { Slices } from '../../base/slices.ts';
-import { discardLogTo } from '../../base/storage/discard-log.ts';
 import { planRecovery, type RecoveryPlan, shouldRestore } from '../../base/storage/recovery-plan.ts';
 import { checkNewStore } from '../../base/storage/store-identity.ts';
 import { UNREADABLE, type Verdict } from '../../base/verdict.ts';
@@ -22,6 +21,7 @@ import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { OnDifference } from '../apply/command-cursor.ts';
+import { discardLogTo } from '../discard-log.ts';
 import { type FoundSnapshot, stateBytesOf } from '../snapshot/snapshots.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';

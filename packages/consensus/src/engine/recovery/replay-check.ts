@@ -4,12 +4,12 @@
  * the previous process saved, or the state machine calls `Commands.reportDifference`.
  */
 
+import { crcOf } from '../../base/crc.ts';
 import { ReplayDiffersError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState } from '../../base/ports/log-store.ts';
 import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import type { Logger } from '../../base/ports/telemetry.ts';
-import { crcOf } from '../../codec/crc.ts';
 import { lastLogIdOf } from '../../core/entry.ts';
 import { isSameLogId, type LogId, type NodeId } from '../../core/ids.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';

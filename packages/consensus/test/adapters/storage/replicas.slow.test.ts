@@ -15,9 +15,9 @@ import { differenceOf } from '../../../../testing/src/conformance/same-value.ts'
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { MemStateMachine } from '../../../src/adapters/storage/memory/index.ts';
 import type { Codec } from '../../../src/base/ports/codec.ts';
-import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
+import { msgpackCodec } from '../../../src/data/msgpack-codec.ts';
 import { collect } from '../../support/collect.ts';
 import { Driven } from '../../support/driven.ts';
 import { randomName, randomValue } from '../../support/random-values.ts';

@@ -3,9 +3,9 @@ import { describe, test } from 'node:test';
 import { LmdbStateMachine } from '../../../../lmdb/src/index.ts';
 import { openFixture } from '../../../../lmdb/test/state/transaction-fixture.ts';
 import { MemStateMachine } from '../../../src/adapters/storage/memory/index.ts';
-import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
 import { normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
+import { msgpackCodec } from '../../../src/data/msgpack-codec.ts';
 import { startNode } from '../../../src/index.ts';
 import { Driven } from '../../support/driven.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
-import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
+import { msgpackCodec } from '../../../src/data/msgpack-codec.ts';
 import { EncodedResponse } from '../../../src/engine/apply/result-codec.ts';
 import {
   decodeCachedResponse,

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import type { Codec } from '../../../src/base/ports/codec.ts';
-import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
+import { msgpackCodec } from '../../../src/data/msgpack-codec.ts';
 import { CheckedCodec, validateRequest } from '../../../src/engine/apply/checked-codec.ts';
 
 const REQUEST = { cents: 1 };

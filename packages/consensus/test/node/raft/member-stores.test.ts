@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { NotLeaderError, PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
-import type { NodeInfo } from '../../../src/base/node-info.ts';
 import type { NodeEvent } from '../../../src/base/telemetry/events.ts';
 import type { NodeId } from '../../../src/core/ids.ts';
 import type { MembershipChange } from '../../../src/core/membership/membership.ts';
+import type { NodeInfo } from '../../../src/node/membership/node-info.ts';
 import { addressOf, type Cluster, type KvNode, startCluster } from '../../support/cluster.ts';
 
 const infos = (...ids: NodeId[]): Map<NodeId, NodeInfo> => new Map(ids.map((id) => [id, { addr: addressOf(id) }]));

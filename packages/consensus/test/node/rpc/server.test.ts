@@ -15,8 +15,8 @@ import {
 import type { NodeId } from '../../../src/core/ids.ts';
 import { NO_LOG_ID } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
+import { startVirtualCluster, type VirtualCluster } from '../../client/virtual-cluster.ts';
 import { ENCODED_SAMPLES } from '../../codec/rpc/samples.ts';
-import { startVirtualCluster, type VirtualCluster } from '../../features/client/virtual-cluster.ts';
 import { override } from '../../support/override.ts';
 
 const CLIENT = clientId(0.5);

@@ -3,7 +3,7 @@
 import { crc32 } from 'node:zlib';
 import type { KeyValue } from 'zlayer-coordination';
 import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination/store';
-import { nextTurn } from '../../wire/system/timers.ts';
+import { nextTurn } from '../../system/timers.ts';
 
 const ZERO = Uint8Array.of(0);
 

@@ -5,8 +5,8 @@
  */
 import { IdentityError } from 'zlayer-consensus';
 import { chooseOffset, nextOffset } from '../../replica/position-offset.ts';
-import { DatabaseSync } from '../../sql/system/node-sqlite.ts';
 import type { View } from '../../sql/view.ts';
+import { DatabaseSync } from '../../system/node-sqlite.ts';
 
 export const RESTORED_NAME = 'db-restored';
 

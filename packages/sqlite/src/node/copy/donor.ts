@@ -14,8 +14,8 @@ import { type LogIndex, type NodeId, SnapshotError } from 'zlayer-consensus';
 import type { StoreIdentity } from 'zlayer-consensus/ports';
 import { PAGE_BYTES } from '../../file/database-file.ts';
 import { encodeAppliedState } from '../../replica/state-machine/entries.ts';
-import { after } from '../../sql/system/pause.ts';
-import { randomId } from '../../sql/system/random-id.ts';
+import { after } from '../../system/pause.ts';
+import { randomId } from '../../system/random-id.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 
 export type CopyRequest =

@@ -47,7 +47,7 @@ import {
 import { NodeMetadata } from '../../replica/state-machine/node-metadata.ts';
 import { explainShortage } from '../../sql/descriptor-shortage.ts';
 import { isCorruption } from '../../sql/errors.ts';
-import { nowMs, pause } from '../../sql/system/pause.ts';
+import { nowMs, pause } from '../../system/pause.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 import { type CopyTarget, type DonorConnection, Fetcher } from './fetcher.ts';
 import { FileMarkers } from './file-markers.ts';

@@ -4,7 +4,7 @@
  * intervals, and the worker gets a stand-in function that returns the latest result or throws the latest error.
  */
 import type { CommonNodeOptions } from 'zlayer-consensus';
-import { after } from '../../sql/system/pause.ts';
+import { after } from '../../system/pause.ts';
 
 const REFRESH_INTERVAL_MS = 1000;
 

@@ -4,7 +4,7 @@
  */
 import type { LogIndex, ReadOptions } from 'zlayer-consensus';
 import { systemTimers } from 'zlayer-consensus/toolkit';
-import { SYSTEM_CLOCK, type Time } from '../../sql/system/pause.ts';
+import { SYSTEM_CLOCK, type Time } from '../../system/pause.ts';
 
 const UNTIL_MS = 0;
 const COMMIT_INDEX = 1;

@@ -1,9 +1,9 @@
 /** Finds the values of an in-memory state that a snapshot cannot store, and their paths. */
 
 import { types } from 'node:util';
-import { containerTypeOf, nameOfClass } from '../../../codec/value/value-format.ts';
-import { isGuard } from './journal/collection-guards.ts';
-import { faultOf, inspect, MemoryRanges } from './state-containers.ts';
+import { faultOf, inspect, MemoryRanges } from '../../../data/state-containers.ts';
+import { containerTypeOf, nameOfClass } from '../../../data/value-format.ts';
+import { isGuard } from '../../../journal/collection-guards.ts';
 
 /**
  * Checks the initial state of a new cluster or group. A state that is not plain data has no snapshots or checksums. It

@@ -1,8 +1,9 @@
 /** Writes a snapshot file block by block, and resumes one that was interrupted. */
+
+import { crcOf } from '../../../base/crc.ts';
 import { SnapshotError } from '../../../base/errors.ts';
 import type { FileSystem, OpenFile } from '../../../base/ports/file-system.ts';
 import type { SnapshotReader, SnapshotWriter, StoredSnapshot } from '../../../base/ports/snapshot-store.ts';
-import { crcOf } from '../../../codec/crc.ts';
 import {
   BLOCK_HEADER_BYTES,
   type BlockSource,

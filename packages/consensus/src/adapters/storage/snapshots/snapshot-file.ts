@@ -27,6 +27,8 @@
  *
  * The first 20 bytes have this layout in every format version, so that a file of another version is recognized.
  */
+
+import { crcOf } from '../../../base/crc.ts';
 import { ConsensusError, CorruptionError, StorageError } from '../../../base/errors.ts';
 import type { FileSystem, OpenFile } from '../../../base/ports/file-system.ts';
 import type { StoreIdentity } from '../../../base/ports/log-store.ts';
@@ -34,7 +36,6 @@ import type { StoredSnapshot } from '../../../base/ports/snapshot-store.ts';
 import type { MakeError } from '../../../codec/bytes.ts';
 import { ByteReader, ByteWriter, putCounter, putU32 } from '../../../codec/bytes.ts';
 import { hex } from '../../../codec/checksummed-bytes.ts';
-import { crcOf } from '../../../codec/crc.ts';
 import {
   decodeStoredSnapshot,
   encodeStoredSnapshot,

@@ -14,9 +14,9 @@
  * ```
  */
 import { join } from 'node:path';
+import { crcIn } from '../../../base/crc.ts';
 import type { FileSystem, OpenFile } from '../../../base/ports/file-system.ts';
 import { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from '../../../codec/bytes.ts';
-import { crcIn } from '../../../codec/crc.ts';
 import { rejectNewerFormat } from '../../../codec/format-version.ts';
 import { readHardState, writeHardState } from '../../../codec/store-bytes.ts';
 import type { HardState } from '../../../core/hard-state.ts';

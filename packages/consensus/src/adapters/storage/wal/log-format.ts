@@ -4,6 +4,7 @@
  * the network, is either an entry record or a `LogChange`, such as a new hard state or a truncation.
  */
 
+import { CRC_BYTES, crcIn, crcOf, crcOfChecksums } from '../../../base/crc.ts';
 import type { StoreIdentity } from '../../../base/ports/log-store.ts';
 import { storeName } from '../../../base/storage/store-identity.ts';
 import {
@@ -16,7 +17,6 @@ import {
   u32At,
 } from '../../../codec/bytes.ts';
 import { hex } from '../../../codec/checksummed-bytes.ts';
-import { CRC_BYTES, crcIn, crcOf, crcOfChecksums } from '../../../codec/crc.ts';
 import { rejectNewerFormat } from '../../../codec/format-version.ts';
 import { entryCountAt, MAX_RECORD_BYTES, RECORD_FORMAT_VERSION, RECORD_HEADER_BYTES } from '../../../codec/record.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../../codec/store-bytes.ts';

@@ -1,5 +1,6 @@
 /** The in-memory metadata of a log on disk: everything except the entries themselves. */
 
+import { firstNotBefore } from '../../../base/binary-search.ts';
 import type { StoreIdentity } from '../../../base/ports/log-store.ts';
 import { canFollow, type Entry } from '../../../core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../../core/hard-state.ts';
@@ -237,15 +238,6 @@ export class LogPositions {
   }
 
   #firstAfter(index: LogIndex): number {
-    let [low, high] = [0, this.#positions.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#positions[middle]?.index ?? 0) <= index) {
-        low = middle + 1;
-      } else {
-        high = middle;
-      }
-    }
-    return low;
+    return firstNotBefore(0, this.#positions.length, (at) => (this.#positions[at]?.index ?? 0) <= index);
   }
 }

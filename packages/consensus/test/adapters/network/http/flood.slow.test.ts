@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { firstStart } from '../../../../../../test/support/first-start.ts';
 import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
 import { UNAUTHENTICATED_CONNECTIONS_MAX } from '../../../../src/adapters/network/http/connection-limits.ts';
-import { ConsensusClient } from '../../../../src/features/client/index.ts';
+import { ConsensusClient } from '../../../../src/client/index.ts';
 import { startNode } from '../../../../src/index.ts';
 import { SILENT } from '../../../support/cluster.ts';
 

@@ -12,7 +12,7 @@ import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.
 import { withPartialChains } from '../../../../src/adapters/network/http/partial-chains.ts';
 import { REFUSAL_LOG_INTERVAL_MS } from '../../../../src/adapters/network/http/refused-handshakes.ts';
 import { TlsRotation } from '../../../../src/adapters/network/http/tls.ts';
-import { startNode } from '../../../../src/start-node.ts';
+import { startNode } from '../../../../src/start/start-node.ts';
 import { SILENT } from '../../../support/cluster.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
 import { type Certificate, makeCertificate } from './self-signed.ts';

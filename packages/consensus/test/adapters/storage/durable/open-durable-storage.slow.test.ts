@@ -15,13 +15,13 @@ import type { LogStore } from '../../../../src/base/ports/log-store.ts';
 import type { StateMachine } from '../../../../src/base/ports/state-machine.ts';
 import { encodeBatch, NO_TAG } from '../../../../src/codec/batch.ts';
 import { encodePlain } from '../../../../src/codec/session-bytes.ts';
-import { msgpackCodec } from '../../../../src/codec/value/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../../src/core/entry.ts';
 import { logId } from '../../../../src/core/ids.ts';
 import type { Membership } from '../../../../src/core/membership/membership.ts';
-import { inspectStorage } from '../../../../src/features/offline/index.ts';
+import { msgpackCodec } from '../../../../src/data/msgpack-codec.ts';
 import type { ConsensusNode } from '../../../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../../src/node/consensus-node-builder.ts';
+import { inspectStorage } from '../../../../src/offline/index.ts';
 import { Driven } from '../../../support/driven.ts';
 import { basicNode, unbatched } from '../../../support/fake-node.ts';
 

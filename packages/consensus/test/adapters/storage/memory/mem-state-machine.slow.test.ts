@@ -11,10 +11,10 @@ import {
 import { ConsensusError, StorageError } from '../../../../src/base/errors.ts';
 import { FailedRequest } from '../../../../src/base/ports/apply-function.ts';
 import type { Codec } from '../../../../src/base/ports/codec.ts';
-import { msgpackCodec } from '../../../../src/codec/value/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../../src/core/entry.ts';
 import { logId } from '../../../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../../../src/core/membership/membership.ts';
+import { msgpackCodec } from '../../../../src/data/msgpack-codec.ts';
 import { Driven } from '../../../support/driven.ts';
 
 interface Put {

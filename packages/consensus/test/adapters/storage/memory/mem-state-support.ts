@@ -5,10 +5,10 @@ import type { Timers } from '../../../../src/base/ports/clock.ts';
 import type { Codec } from '../../../../src/base/ports/codec.ts';
 import type { StateSnapshot } from '../../../../src/base/ports/state-machine.ts';
 import { systemTimers } from '../../../../src/base/system/system-ports.ts';
-import { msgpackCodec } from '../../../../src/codec/value/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../../../src/core/entry.ts';
 import { logId } from '../../../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../../../src/core/message.ts';
+import { msgpackCodec } from '../../../../src/data/msgpack-codec.ts';
 import type { AppliedSnapshot } from '../../../../src/engine/apply/session-storage.ts';
 import { Driven } from '../../../support/driven.ts';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { StateCopy } from '../../../../src/adapters/storage/memory/copy-on-write.ts';
-import { inspect } from '../../../../src/adapters/storage/memory/state-containers.ts';
+import { inspect } from '../../../../src/data/state-containers.ts';
 import { open, take } from './mem-state-support.ts';
 
 function objectOf(size: number): Record<string, number> {

@@ -1,0 +1,199 @@
+/** The methods with which an operator inspects and repairs timers, effects and dead letters. */
+
+import type { CallOptions } from '../base/deadline.ts';
+import { POSITIVE } from '../base/validation.ts';
+import type { ConsensusNode } from '../node/consensus-node.ts';
+import type { ReadOptions } from '../node/methods/reader.ts';
+import {
+  type AppStore,
+  checkKey,
+  type EffectRow,
+  type EffectStage,
+  effectTable,
+  emittedEffects,
+  firstRows,
+  type ReadTables,
+  type Row,
+  TIMERS,
+  type TimerRow,
+  unpack,
+} from './tables.ts';
+
+/** A timer that has not fired yet, or that recurs. */
+export interface PendingTimer {
+  readonly key: string;
+  readonly command: string;
+  readonly input: unknown;
+  /** The next occurrence, in ms since 1970; `null` until the leader has called `nextTime`. */
+  readonly atMs: number | null;
+  /** Why the leader could not fire the timer; otherwise `null`. */
+  readonly error: string | null;
+  /** The position in the list, for the option `after`. */
+  readonly cursor: string;
+}
+
+/** An effect that is running, or is waiting for its first or next attempt. */
+export interface PendingEffect {
+  readonly key: string;
+  readonly effect: string;
+  readonly input: unknown;
+  /**
+   * The number of recorded attempts. It counts the failed attempts, plus any attempts that were started after a
+   * failover and have no outcome yet.
+   */
+  readonly attempts: number;
+  /** When the effect became due or, after a failure, when its next attempt is due, in ms since 1970. */
+  readonly atMs: number;
+  /** The message of the last failure; `null` if there was none. */
+  readonly error: string | null;
+  /** The position in the list, for the option `after`. */
+  readonly cursor: string;
+}
+
+/** An effect that has used up its attempts. */
+export interface DeadLetter {
+  readonly key: string;
+  readonly effect: string;
+  readonly input: unknown;
+  readonly attempts: number;
+  /** The message of the last failure, and its time in ms since 1970. */
+  readonly error: string;
+  readonly failedAtMs: number;
+  /** The position in the list, for the option `after`. */
+  readonly cursor: string;
+}
+
+/** The options of a listing. */
+export interface ListOptions extends ReadOptions {
+  /** The maximum number of items. Default 100. */
+  readonly limit?: number | undefined;
+  /**
+   * The `cursor` of the previous page's last item; any other text is a `TypeError`. An item whose time changes between
+   * two pages may be missed, or listed twice. Default: from the start.
+   */
+  readonly after?: string | undefined;
+}
+
+/** Timers, effects and dead letters. The methods work on every node, and fail like `read` or `propose`. */
+export interface OperatorApi {
+  readonly timers: {
+    /** Lists the pending timers, the next one first. */
+    list(options?: ListOptions): Promise<PendingTimer[]>;
+    /** Returns the timer with this key, or `null`. */
+    get(key: string, options?: ReadOptions): Promise<PendingTimer | null>;
+    /** Cancels a timer. Resolves with `false` if there is none with this key. */
+    cancel(key: string, options?: CallOptions): Promise<boolean>;
+  };
+  readonly effects: {
+    /** Lists the pending effects. Effects that await a retry come first. The remaining effects follow, oldest first. */
+    list(options?: ListOptions): Promise<PendingEffect[]>;
+    /**
+     * Deletes a pending effect without calling `onResult` or `onDead`. An attempt that is running is not interrupted, and
+     * its outcome is ignored. Resolves with `false` if no effect with this key is pending.
+     */
+    discard(key: string, options?: CallOptions): Promise<boolean>;
+  };
+  readonly deadLetters: {
+    /** Lists the dead letters, the oldest first. */
+    list(options?: ListOptions): Promise<DeadLetter[]>;
+    /** Runs the effect again, with the same key and a reset attempt count. Resolves with `false` if it is not dead. */
+    retry(key: string, options?: CallOptions): Promise<boolean>;
+    /** Deletes a dead letter. Resolves with `false` if there is none with this key. */
+    discard(key: string, options?: CallOptions): Promise<boolean>;
+  };
+}
+
+export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppStore<unknown>): OperatorApi {
+  const change =
+    (system: 'cancel' | 'retry' | 'discard' | 'discard-pending') => async (key: string, options?: CallOptions) => {
+      checkKey('the key', key);
+      return (await node.propose({ system, key }, options)) === true;
+    };
+  const list =
+    <Item>(lists: readonly Position['list'][], read: (tables: ReadTables, limit: number, after?: Position) => Item[]) =>
+    async ({ limit = 100, after, ...options }: ListOptions = {}) => {
+      if (!POSITIVE.accepts(limit)) {
+        throw new RangeError(`limit must be ${POSITIVE.expected}`);
+      }
+      const position = after === undefined ? undefined : positionOf(after, lists);
+      return await node.read(() => store.readTables((tables) => read(tables, limit, position)), options);
+    };
+  return {
+    timers: {
+      list: list(['timers'], (tables, limit, after) => firstRows(tables, TIMERS, limit, after).map(pendingTimer)),
+      get: async (key, options) => {
+        checkKey('the key', key);
+        const row = await node.read(() => store.readTables((tables) => tables.get(TIMERS, key)), options);
+        return row === undefined ? null : pendingTimer(row);
+      },
+      cancel: change('cancel'),
+    },
+    effects: { list: list(['failing', 'pending'], pendingEffects), discard: change('discard-pending') },
+    deadLetters: { list: list(['dead'], deadLetters), retry: change('retry'), discard: change('discard') },
+  };
+}
+
+function pendingTimer(row: TimerRow): PendingTimer {
+  const { key, command, $packed, atMs, error } = row;
+  return { key, command, input: unpack($packed), atMs, error, cursor: cursorOf('timers', row) };
+}
+
+function pendingEffects(tables: ReadTables, limit: number, after?: Position): PendingEffect[] {
+  const isPastFailing = after?.list === 'pending';
+  const failing = isPastFailing ? [] : firstEffects(tables, 'failing', limit, after);
+  return [...failing, ...firstEffects(tables, 'pending', limit, isPastFailing ? after : undefined)]
+    .slice(0, limit)
+    .map(({ key, effect, $packed, failures, unfinished, dueMs, error, cursor }) => ({
+      key,
+      effect,
+      input: unpack($packed),
+      attempts: failures + unfinished,
+      atMs: dueMs,
+      error,
+      cursor,
+    }));
+}
+
+function deadLetters(tables: ReadTables, limit: number, after?: Position): DeadLetter[] {
+  return firstEffects(tables, 'dead', limit, after).map(({ key, effect, $packed, failures, error, dueMs, cursor }) => ({
+    key,
+    effect,
+    input: unpack($packed),
+    attempts: failures,
+    error: error ?? '',
+    failedAtMs: dueMs,
+    cursor,
+  }));
+}
+
+function firstEffects(
+  tables: ReadTables,
+  stage: EffectStage,
+  limit: number,
+  after: Position | undefined,
+): (EffectRow & { effect: string; cursor: string })[] {
+  return emittedEffects(tables)
+    .flatMap((effect) => firstRows(tables, effectTable(stage, effect), limit, after).map((row) => ({ effect, ...row })))
+    .sort((a, b) => a.dueMs - b.dueMs || (a.key < b.key ? -1 : 1))
+    .slice(0, limit)
+    .map((row) => ({ ...row, cursor: cursorOf(stage, row) }));
+}
+
+/** What a cursor stands for. It stays valid when its row is removed. */
+interface Position extends Row {
+  readonly list: 'timers' | EffectStage;
+}
+
+/** A cursor needs no quotes in a shell or a URL. */
+function cursorOf(list: Position['list'], { dueMs, key }: Row): string {
+  return `${list}_${dueMs}_${Buffer.from(key).toString('base64url')}`;
+}
+
+function positionOf(cursor: unknown, lists: readonly Position['list'][]): Position {
+  const [, name, dueMs, key] = /^([a-z]+)_(-?\d{1,17})_([\w-]{1,700})$/.exec(String(cursor)) ?? [];
+  const list = lists.find((each) => each === name);
+  if (list === undefined || key === undefined) {
+    throw new TypeError('after must be the cursor of an item of the same list');
+  }
+  return { list, dueMs: Number(dueMs), key: Buffer.from(key, 'base64url').toString() };
+}

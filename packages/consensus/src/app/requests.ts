@@ -1,0 +1,106 @@
+/** The requests that an application writes to the log. */
+
+import type { LogIndex } from '../core/ids.ts';
+import type { Packed } from './tables.ts';
+
+/** A request that may run a command. */
+export interface RollbackChoice {
+  /**
+   * The command's option on the proposing node. If `apply` read the option itself, a release that changes it would make
+   * the replicas diverge, and would change the results of a replay.
+   */
+  readonly rollsBack?: false | undefined;
+}
+
+/** A call of a command, with its parsed input. */
+export interface CommandRequest extends RollbackChoice {
+  readonly command: string;
+  readonly input: unknown;
+  readonly idempotency?: Idempotency;
+}
+
+/** The limits of the proposing node. A request carries them, so that all nodes retain the same keys. */
+export interface KeyLimits {
+  readonly retentionMs: number;
+  /** The oldest keys beyond this number are dropped. */
+  readonly maxKeys: number;
+  /**
+   * Replaces `maxKeys` from cluster version 7 on: the oldest keys beyond `keys` are dropped only if they are at least
+   * `keptMs` old. It is absent if the application sets `maxKeys`.
+   */
+  readonly room?: { readonly keys: number; readonly keptMs: number };
+}
+
+/** The idempotency key of a call. */
+export interface Idempotency extends KeyLimits {
+  readonly key: string;
+  /**
+   * A hash of the input. The unparsed input is used if possible, because a schema may parse a retry differently, for
+   * example with a generated default or in a newer release.
+   */
+  readonly fingerprint: string;
+  /** Stores this key and all later ones in the order of their age. */
+  readonly evictsByAge?: true;
+  /** Only records the time in `key-clock.ts`, and does not run the request's command. It needs cluster version 7. */
+  readonly isClockTick?: true;
+}
+
+/**
+ * The result of a command's `nextTime`: the time of the timer's next occurrence. `null` ends the timer, and `'unknown'`
+ * means that `nextTime` failed.
+ */
+export type NextTime = number | null | 'unknown';
+
+/**
+ * A request from the leader or an operator. Clients cannot make these requests. Applying the same request twice has no
+ * further effect.
+ */
+export type SystemRequest =
+  | (RollbackChoice & {
+      readonly system: 'fire';
+      readonly key: string;
+      readonly id: LogIndex;
+      readonly nextMs: NextTime;
+    })
+  /** `error` is `null` for a timer that only waits for its `graceMs`. */
+  | { readonly system: 'postpone'; readonly key: string; readonly id: LogIndex; readonly error: string | null }
+  | { readonly system: 'cancel'; readonly key: string }
+  /**
+   * Sets the effect's number of started attempts without an outcome (`EffectRow.unfinished`). With `retryAfterMs`, the
+   * next leader waits that long before it tries again.
+   */
+  | (EffectId & { readonly system: 'attempt'; readonly unfinished: number; readonly retryAfterMs: number | null })
+  | (EffectOutcome & { readonly system: 'succeed'; readonly result: unknown })
+  /** Records a failed attempt. If `retryAfterMs` is `null`, the effect becomes a dead letter. */
+  | (EffectOutcome & { readonly system: 'fail'; readonly error: string; readonly retryAfterMs: number | null })
+  | { readonly system: 'retry' | 'discard' | 'discard-pending'; readonly key: string }
+  /** Responds with the stored outcome of an earlier call, and changes nothing. See `idempotency.ts`. */
+  | { readonly system: 'repeat'; readonly response: Packed };
+
+export type System<Name> = SystemRequest & { readonly system: Name };
+
+export const SYSTEM_REQUESTS: ReadonlySet<unknown> = new Set<SystemRequest['system']>([
+  'fire',
+  'postpone',
+  'cancel',
+  'attempt',
+  'succeed',
+  'fail',
+  'retry',
+  'discard',
+  'discard-pending',
+  'repeat',
+]);
+
+interface EffectId {
+  readonly effect: string;
+  readonly key: string;
+  readonly id: LogIndex;
+}
+
+export interface EffectOutcome extends EffectId, RollbackChoice {
+  /** The applied index of the node that ran the effect, at the time when it read the effect from its table. */
+  readonly seenAt: LogIndex;
+  /** The name of the command to run for this outcome (the effect's `onResult` or `onDead`), or `null` for none. */
+  readonly command: string | null;
+}

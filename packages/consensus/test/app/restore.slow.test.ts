@@ -1,0 +1,60 @@
+/** What an ordinary restore does to timers and effects, as docs/guide/timers-and-effects.md describes it. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../test/support/until.ts';
+import { appBuilder } from '../../src/app/index.ts';
+import { backupStorage, restoreBackup } from '../../src/offline/index.ts';
+import { startNode } from '../../src/start/start-node.ts';
+import { SILENT } from '../support/cluster.ts';
+
+test('after a restore, a pending effect keeps its key, and the effects of repeated commands get new keys', async (t) => {
+  const deliveries = new Map<string, string[]>();
+  let isReceiverUp = false;
+  const deliver = (input: string, { key }: { readonly key: string }): void => {
+    assert.ok(isReceiverUp);
+    deliveries.set(input, [...(deliveries.get(input) ?? []), key]);
+  };
+  const { command, effect, define } = appBuilder(() => ({}));
+  const retries = { maxAttempts: 1e6, backoffMs: 20, maxBackoffMs: 20 };
+  const mail = effect({ run: deliver, ...retries });
+  const confirm = command({ run: (_state, _result: unknown, { emit }) => emit(mail, 'result') });
+  const charge = effect({ run: deliver, onResult: confirm, ...retries });
+  const ring = command({ run: (_state, _input: null, { emit, timer }) => emit(mail, `${timer?.key} ${timer?.atMs}`) });
+  const begin = command({
+    run(_state, atMs: number, { emit, schedule }) {
+      emit(charge, 'pending');
+      schedule('alarm', ring, null, { atMs });
+    },
+  });
+  const app = define({ commands: { begin }, internalCommands: { ring, confirm }, effects: { mail, charge } });
+  const [root, [address = '']] = [temporaryDirectory(), await freeAddresses(1)];
+  const [original, restored, file] = [join(root, 'original'), join(root, 'restored'), join(root, 'backup')];
+  const start = async (directory: string) => {
+    const node = await startNode({ id: 1, address, peers: [address], directory, logger: SILENT, app });
+    t.after(() => node.shutdown());
+    return node;
+  };
+  const untilDelivered = (count: number): Promise<void> =>
+    until(() => [...deliveries.values()].filter((keys) => keys.length >= count).length === 3);
+
+  const node = await start(original);
+  await node.ensureLinearizable();
+  const atMs = Date.now() + 5000;
+  await node.commands.begin(atMs);
+  const { lastApplied, clusterId } = node.metrics();
+  await node.raft.trigger().snapshot();
+  await backupStorage({ directory: original, file, minIndex: lastApplied.index, clusterId });
+  assert.ok(Date.now() < atMs, 'the backup must precede the timer');
+  isReceiverUp = true;
+  await untilDelivered(1);
+  await node.shutdown();
+  await restoreBackup({ file, directory: restored, nodeId: 1, address });
+  await start(restored);
+  await untilDelivered(2);
+
+  const keyCounts = Object.fromEntries([...deliveries].map(([input, keys]) => [input, new Set(keys).size]));
+  assert.deepEqual(keyCounts, { pending: 1, result: 2, [`alarm ${atMs}`]: 2 });
+});

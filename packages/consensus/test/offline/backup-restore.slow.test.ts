@@ -1,0 +1,283 @@
+import assert from 'node:assert/strict';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { describe, test } from 'node:test';
+import { checkedFileSystem } from '../../src/adapters/system/file-io.ts';
+import { systemFileSystem } from '../../src/adapters/system/system-file-system.ts';
+import { hasTakenOver } from '../../src/base/cluster-id.ts';
+import { CorruptionError, IdentityError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
+import type { FileSystem } from '../../src/base/ports/file-system.ts';
+import { backupStorage, copySnapshot, inspectBackup } from '../../src/offline/backup.ts';
+import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
+import { restoreBackup } from '../../src/offline/restore.ts';
+import { addressOf } from '../support/cluster.ts';
+import { backUp, compact, snapshotForBackup, startOnDisk, Workspace, write } from './durable-cluster.ts';
+
+/** The ID and address of the restored node. */
+const NEW = { nodeId: 1, address: addressOf(1) };
+
+describe('backupStorage and restoreBackup', () => {
+  test('restore the state into a cluster that has the old name, and knows its predecessor', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const first = await workspace.single(30);
+    await write(first.node, 12, 'in the snapshot');
+    await compact(first.node);
+    await workspace.start(2);
+    await first.node.addVoter(2, addressOf(2));
+    await write(first.node, 20);
+    const { lastLogIndex, clusterId, instanceId } = first.node.metrics();
+    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+    const { header, sizeBytes } = await backUp(first.node, directory, file);
+    await workspace.stop(first);
+    assert.deepEqual(header.source, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
+    assert.equal(sizeBytes, (await readFile(file)).byteLength);
+    assert.equal(header.lastLogId.index, lastLogIndex);
+    const content = await inspectBackup({ file });
+    assert.deepEqual([content.header, content.sizeBytes], [header, sizeBytes]);
+    assert.deepEqual(header.snapshot.meta.membership.membership.configs, [[1, 2]]);
+
+    const restored = workspace.at('restored');
+    const report = await restoreBackup({ file, directory: restored, ...NEW });
+    assert.ok(hasTakenOver(report.identity.clusterId ?? '', clusterId ?? ''));
+    assert.notEqual(report.identity.clusterId, clusterId);
+    assert.notEqual(report.identity.instanceId, instanceId);
+    assert.deepEqual((await verifyStorage({ directory: restored })).issues, []);
+    const after = await inspectStorage({ directory: restored });
+    assert.deepEqual(after.entries.at(-2)?.membership, after.membership.committed.membership);
+    assert.equal(after.hardState.term, after.log.lastLogId.term);
+
+    const { node, state } = await workspace.start(1, { directory: restored });
+    await node.wait().state('leader');
+    assert.deepEqual([state().get('k'), state().get('in the snapshot')], [20, 12]);
+    await node.propose({ key: 'new', value: 1 });
+  });
+
+  test('create a cluster that rejects the old nodes and accepts new ones, including by snapshot', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const all = await workspace.three();
+    await write(all[0].node, 30);
+    await compact(all[0].node);
+    await write(all[0].node, 10);
+    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+    await backUp(all[0].node, directory, file);
+    for (const running of all) {
+      await workspace.stop(running);
+    }
+    await restoreBackup({ file, directory: workspace.at('restored'), ...NEW });
+    const { node } = await workspace.start(1, { directory: workspace.at('restored') });
+    await node.wait().state('leader');
+
+    const old = await workspace.start(2);
+    await assert.rejects(node.addVoter(2, addressOf(2)), (error) => {
+      return error instanceof PeerRefusedError && error.reason === 'cluster';
+    });
+    await workspace.stop(old);
+    // The old IDs with new stores. The first thing that they receive is the restored snapshot.
+    const second = await workspace.start(2, { directory: workspace.at('new-2') });
+    const third = await workspace.start(3, { directory: workspace.at('new-3') });
+    await node.addVoter(2, addressOf(2));
+    await node.addVoter(3, addressOf(3));
+    await write(node, 5);
+    const { lastLogIndex } = node.metrics();
+    for (const running of [second, third]) {
+      await running.node.wait().appliedIndexAtLeast(lastLogIndex);
+      assert.equal(running.state().get('k'), 5);
+    }
+    await node.transferLeadership(2);
+    await write(second.node, 6);
+  });
+
+  test('capture a consistent state of a running node under load', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const config = { snapshotLogsSinceLast: 60, maxInSnapshotLogToKeep: 10 };
+    const { node } = await workspace.single(10, { config });
+    const load = new AbortController();
+    let value = 10;
+    const writing = (async () => {
+      while (!load.signal.aborted) {
+        value += 1;
+        await node.propose({ key: 'k', value });
+      }
+    })();
+    const acknowledged: number[] = [];
+    for (let i = 0; i < 12; i++) {
+      acknowledged.push(value - 1);
+      await node.wait().appliedIndexAtLeast(node.metrics().lastApplied.index + 25);
+      await backUp(node, workspace.directory(1), workspace.at(`backup-${i}`));
+    }
+    load.abort();
+    await writing;
+    await node.raft.shutdown();
+    for (const [i, atLeast] of acknowledged.entries()) {
+      const directory = workspace.at(`restored-${i}`);
+      await restoreBackup({ file: workspace.at(`backup-${i}`), directory, ...NEW });
+      assert.deepEqual((await verifyStorage({ directory })).issues, []);
+      const restored = await workspace.start(1, { directory });
+      assert.ok((restored.state().get('k') ?? 0) >= atLeast, `backup ${i}: ${restored.state().get('k')}, ${atLeast}`);
+      await workspace.stop(restored);
+    }
+  });
+
+  for (const home of ['memory', 'disk']) {
+    test(`reject a missing snapshot, a stale one and another cluster, with the state in ${home}`, async (t) => {
+      const workspace = await Workspace.prepare(t);
+      const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+      const { node } = await (home === 'disk' ? startOnDisk(workspace, 1, directory) : workspace.start(1));
+      await node.bootstrap();
+      await write(node, 5);
+      const options = { directory, file, minIndex: 7, clusterId: node.metrics().clusterId };
+      await assert.rejects(backupStorage(options), /has no snapshot/);
+      await node.raft.trigger().snapshot();
+      await write(node, 1);
+      await assert.rejects(backupStorage({ ...options, minIndex: 8 }), /ends at index 7, but .* committed index 8/);
+      await assert.rejects(backupStorage({ ...options, clusterId: 'other' }), /not to cluster other/);
+      assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    });
+  }
+
+  test('reject a corrupt snapshot, and do not fall back to an older one', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(20);
+    await node.raft.trigger().snapshot();
+    await write(node, 5);
+    const options = {
+      directory: workspace.directory(1),
+      file: workspace.at('backup'),
+      ...(await snapshotForBackup(node)),
+    };
+    const path = await newestSnapshot(options.directory);
+    const bytes = await readFile(path);
+    for (const corrupt of [bytes.with(-30, (bytes.at(-30) ?? 0) ^ 4), bytes.subarray(0, -1)]) {
+      await writeFile(path, corrupt);
+      await assert.rejects(backupStorage(options), CorruptionError);
+    }
+    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+  });
+
+  test("do not accept a node's own snapshot as a backup", async (t) => {
+    const workspace = await Workspace.prepare(t);
+    await compact((await workspace.single(1)).node);
+    const file = await newestSnapshot(workspace.directory(1));
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW }), /is not a backup/);
+  });
+
+  test("do not accept the backup of a host's catalogue, which releases up to 0.3.0 wrote", async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(0);
+    // A catalogue is recognized by the first fields of its state.
+    for (const key of ['removalIndex', 'hostsIndex', 'corruptionIndex', 'hosts']) {
+      await node.propose({ key, value: 0 });
+    }
+    const file = workspace.at('backup');
+    await backUp(node, workspace.directory(1), file);
+    const refusal = { name: 'StorageError', message: /contains the catalogue of a host, and none of its groups/ };
+    await assert.rejects(inspectBackup({ file }), refusal);
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW }), refusal);
+  });
+
+  test('leave no file behind if the target disk is full or changes the data', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    await compact((await workspace.single(1)).node);
+    const directory = workspace.directory(1);
+    const { identity: source } = await inspectStorage({ directory });
+    const copy = { path: await newestSnapshot(directory), source, file: workspace.at('backup'), reserveBytes: 0 };
+    for (const fault of ['write', 'sync', 'rename', 'corrupt'] as const) {
+      const expected = fault === 'corrupt' ? /block checksum/ : /the disk is full/;
+      await assert.rejects(copySnapshot(copy, {}, fileSystemWith(fault)), expected);
+      assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    }
+  });
+
+  test('restore a backup of format version 1', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const file = `${import.meta.dirname}/v1.backup`;
+    await restoreBackup({ file, directory: workspace.directory(1), ...NEW });
+    assert.equal((await workspace.start(1)).state().get('k'), 3);
+  });
+
+  test('reject any corruption of a backup file, and leave no directory behind', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const [file, corrupt] = [workspace.at('backup'), workspace.at('corrupt')];
+    await backUp((await workspace.single(20)).node, workspace.directory(1), file);
+    const bytes = await readFile(file);
+    const step = Math.ceil(bytes.byteLength / 60);
+    for (let at = 0; at < bytes.byteLength; at += step) {
+      const changed = Buffer.from(bytes);
+      changed[at] = (changed[at] ?? 0) ^ (1 << (at % 8));
+      await writeFile(corrupt, changed);
+      await assert.rejects(inspectBackup({ file: corrupt }), isRejection, `byte ${at}`);
+      await writeFile(corrupt, bytes.subarray(0, at));
+      await assert.rejects(inspectBackup({ file: corrupt }), isRejection, `cut at ${at}`);
+    }
+    await writeFile(corrupt, Buffer.concat([bytes, Buffer.from([0])]));
+    await assert.rejects(inspectBackup({ file: corrupt }), isRejection);
+    await writeFile(corrupt, bytes.with(-30, (bytes.at(-30) ?? 0) ^ 4));
+    await assert.rejects(restoreBackup({ file: corrupt, directory: workspace.at('restored'), ...NEW }), isRejection);
+    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'corrupt', 'node-1']);
+  });
+
+  test('never overwrite an existing file or directory', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(5);
+    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+    await backUp(node, directory, file);
+    await assert.rejects(backUp(node, directory, file), (error) => {
+      return error instanceof StorageError && /already exists/.test(error.message);
+    });
+    await assert.rejects(backUp(node, directory, workspace.at('no/such/place')), StorageError);
+    await assert.rejects(restoreBackup({ file, directory, ...NEW }), (error) => {
+      return error instanceof StorageError && /not empty/.test(error.message);
+    });
+    await assert.rejects(restoreBackup({ file: directory, directory: workspace.at('x'), ...NEW }), StorageError);
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('x'), nodeId: 0, address: 'a:1' }), RangeError);
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('x'), nodeId: 1, address: ' ' }), TypeError);
+  });
+
+  test('reject with the abort reason, and leave nothing behind', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(20);
+    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+    const reason = new Error('enough');
+    const signal = AbortSignal.abort(reason);
+    await assert.rejects(backupStorage({ directory, file, signal, ...(await snapshotForBackup(node)) }), reason);
+    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    await backUp(node, directory, file);
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW, signal }), reason);
+    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
+  });
+
+  test('can rename the cluster', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const running = await workspace.single(3);
+    await backUp(running.node, workspace.directory(1), workspace.at('backup'));
+    await workspace.stop(running);
+    const directory = workspace.at('restored');
+    await restoreBackup({ file: workspace.at('backup'), directory, ...NEW, clusterName: 'renamed' });
+    await assert.rejects(workspace.start(1, { directory }), IdentityError);
+    const { node } = await workspace.start(1, { directory, config: { clusterName: 'renamed' } });
+    await node.wait().state('leader');
+  });
+});
+
+function isRejection(error: unknown): boolean {
+  return error instanceof CorruptionError || error instanceof StorageError;
+}
+
+async function newestSnapshot(directory: string): Promise<string> {
+  const names = (await readdir(`${directory}/snapshots`)).filter((name) => name.endsWith('.snapshot')).sort();
+  return `${directory}/snapshots/${names.at(-1)}`;
+}
+
+/** The real file system, except that one kind of call fails with ENOSPC, or that a sync corrupts the last block. */
+function fileSystemWith(fault: 'write' | 'sync' | 'rename' | 'corrupt'): FileSystem {
+  const real = checkedFileSystem(systemFileSystem);
+  const fail = (): Promise<never> => Promise.reject(Object.assign(new Error('no space'), { code: 'ENOSPC' }));
+  return checkedFileSystem({
+    ...real,
+    ...(fault === 'rename' && { rename: fail }),
+    openForWriting: async (path) => {
+      const file = await real.openForWriting(path);
+      const corrupt = async (): Promise<void> => file.write((await file.sizeBytes()) - 30, Buffer.from('corrupt'));
+      return { ...file, ...(fault === 'corrupt' ? { sync: corrupt } : { [fault]: fail }) };
+    },
+  });
+}

@@ -1,0 +1,90 @@
+/** A node in the application's server trusts no caller for being on loopback, where a proxy's callers appear to be. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { createServer, type Server } from 'node:http';
+import { createServer as createSecureServer } from 'node:https';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
+import type { RaftService } from '../../src/adapters/network/http/index.ts';
+import { ConsensusClient } from '../../src/client/index.ts';
+import { type CommonNodeOptions, startNode } from '../../src/index.ts';
+import { makeCertificate } from '../adapters/network/http/self-signed.ts';
+
+const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+const STATE = { initialState: (): string[] => [], apply: (lines: string[], line: string) => lines.push(line) };
+
+function listenAt(server: Server, address: string): (service: RaftService) => Promise<unknown> {
+  const port = Number(address.split(':')[1]);
+  return (service) => once(server.on('request', service).listen(port, '127.0.0.1'), 'listening');
+}
+
+/** Mounts a single node in a server that asks for no certificate, and returns its address. */
+async function mount(t: TestContext, options: Partial<CommonNodeOptions>): Promise<string> {
+  const [address = ''] = await freeAddresses(1);
+  const server = createServer();
+  t.after(() => server.close().closeAllConnections());
+  const common = { id: 1, address, peers: [address], directory: null, config: REAL_TIME_CONFIG, logger: SILENT };
+  const node = await startNode({ ...common, listen: listenAt(server, address), ...options, ...STATE });
+  t.after(() => node.shutdown());
+  return address;
+}
+
+async function write(address: string, options: { readonly authToken?: string } = {}): Promise<number> {
+  const client = new ConsensusClient<string, number>({ endpoints: [address], timeoutMs: 60_000, ...options });
+  return await client.propose('line').finally(() => client.close());
+}
+
+async function statusOf(address: string, headers: Record<string, string> = {}): Promise<number> {
+  const response = await fetch(`http://${address}/raft/status`, { headers });
+  await response.body?.cancel();
+  return response.status;
+}
+
+test('listen without authToken or tls is refused before anything is created', async (t) => {
+  const directory = join(temporaryDirectory(), 'data');
+  const message = /listen.* requires an authToken or tls.*rolling upgrade.*allowUnauthenticatedLoopback: true/;
+  await assert.rejects(mount(t, { directory }), { code: 'CONFIG', message });
+  assert.equal(existsSync(directory), false);
+});
+
+test('with an authToken, a mounted node serves only its holders', async (t) => {
+  const authToken = 'the-cluster-secret';
+  const address = await mount(t, { authToken });
+  assert.equal(await write(address, { authToken }), 1);
+  await assert.rejects(write(address), { code: 'UNAUTHENTICATED' });
+});
+
+test('with tls, a mounted node refuses a caller without a certificate, even if its server does not', async (t) => {
+  const authority = makeCertificate('authority');
+  const own = makeCertificate('node', 'zlayer-consensus:/zlayer/1', { issuer: authority, isLeaf: true });
+  const address = await mount(t, { tls: { ...own, ca: authority.cert } });
+  await assert.rejects(write(address), { code: 'UNAUTHENTICATED' });
+  assert.equal(await statusOf(address), 401);
+});
+
+test('with tls, mounted nodes form a cluster by their certificates', async (t) => {
+  const authority = makeCertificate('authority');
+  const peers = await freeAddresses(2);
+  const start = async (address: string, index: number) => {
+    const own = makeCertificate('node', `zlayer-consensus:/zlayer/${index + 1}`, { issuer: authority, isLeaf: true });
+    const tls = { ...own, ca: authority.cert };
+    const server = createSecureServer({ ...tls, requestCert: true, rejectUnauthorized: false });
+    t.after(() => server.close().closeAllConnections());
+    const options = { id: index + 1, address, peers, directory: null, config: REAL_TIME_CONFIG, logger: SILENT };
+    const node = await startNode({ ...options, tls, listen: listenAt(server, address), signal: t.signal, ...STATE });
+    t.after(() => node.shutdown());
+    return node;
+  };
+  const nodes = await Promise.all(peers.map(start));
+  assert.equal(await nodes[1]?.propose('line', { timeoutMs: 60_000 }), 1);
+});
+
+test('allowUnauthenticatedLoopback admits callers on loopback, but none that a proxy reports as forwarded', async (t) => {
+  const address = await mount(t, { allowUnauthenticatedLoopback: true });
+  assert.equal(await write(address), 1);
+  assert.deepEqual([await statusOf(address), await statusOf(address, { via: '1.1 proxy' })], [200, 401]);
+});
