@@ -24,6 +24,9 @@ interface Notification {
   readonly event: unknown;
 }
 
+/** Longer than any benchmark load. It only ensures that a hung process fails its caller. */
+const DEFAULT_TIMEOUT_MS = 3_600_000;
+
 /** The handler in the child process threw an error. */
 export class RpcError extends Error {
   /** The `code` of the original error, or an empty string if it had none. */
@@ -35,16 +38,16 @@ export class RpcError extends Error {
   }
 }
 
-/** Calls the methods that a child process provides with `serveRpc`. */
+/** Calls the methods that a child process provides with `serveRpc`. Disposing of it kills the process. */
 export class RpcClient<Methods extends RpcMethods> {
-  readonly #child: ChildProcess;
+  readonly child: ChildProcess;
   /** The calls in flight, by ID. Each is settled with its response, or with the reason why none will arrive. */
   readonly #pending = new Map<number, (response: Response | string) => void>();
   #lastId = 0;
 
   /** `onEvent` receives the events that the child sends with `notifyParent`. */
   constructor(child: ChildProcess, onEvent: (event: unknown) => void = () => undefined) {
-    this.#child = child;
+    this.child = child;
     child.on('message', (message: Response | Notification) => {
       if (message.id === null) {
         onEvent(message.event);
@@ -61,13 +64,17 @@ export class RpcClient<Methods extends RpcMethods> {
     child.on('error', () => undefined);
   }
 
+  get isRunning(): boolean {
+    return this.child.exitCode === null && this.child.signalCode === null;
+  }
+
   /** @throws RpcError if the handler threw; Error if the process exited or the call timed out */
   async call<Name extends keyof Methods & string>(
     method: Name,
     params: Methods[Name]['params'],
-    timeoutMs: number,
+    timeoutMs: number = DEFAULT_TIMEOUT_MS,
   ): Promise<Methods[Name]['result']> {
-    if (!this.#child.connected) {
+    if (!this.child.connected) {
       throw new Error(`'${method}': the process is not connected`);
     }
     this.#lastId += 1;
@@ -79,7 +86,7 @@ export class RpcClient<Methods extends RpcMethods> {
         resolve(outcome);
       });
       const request: Request = { id, method, params };
-      this.#child.send(request, () => undefined);
+      this.child.send(request, () => undefined);
     });
     this.#pending.delete(id);
     if (typeof response === 'string') {
@@ -89,6 +96,28 @@ export class RpcClient<Methods extends RpcMethods> {
       throw new RpcError(response.code, `'${method}': ${response.message}`);
     }
     return response.result;
+  }
+
+  /** Sends SIGKILL and waits for the exit. This also works on a paused process. */
+  kill(): Promise<void> {
+    return this.#end(() => this.child.kill('SIGKILL'));
+  }
+
+  /** Lets the process exit on its own, so that it can write a CPU profile, and waits for that. */
+  disconnect(): Promise<void> {
+    return this.#end(() => this.child.connected && this.child.disconnect());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.kill();
+  }
+
+  async #end(request: () => void): Promise<void> {
+    if (this.isRunning) {
+      const exit = new Promise((resolve) => this.child.once('exit', resolve));
+      request();
+      await exit;
+    }
   }
 }
 

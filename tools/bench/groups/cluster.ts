@@ -1,32 +1,25 @@
 /** Three host processes of one system, measured from outside. CPU time and memory come from Linux's /proc. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 import type { Commands } from './protocol.ts';
 
-export class HostProcess {
+export class HostProcess extends NodeProcess {
   readonly id: number;
   readonly ready: Promise<unknown>;
-  readonly #child: ChildProcess;
-  readonly #lines: AsyncIterator<string>;
 
-  constructor(id: number, [program = '', ...args]: readonly string[]) {
-    const child = spawn(program, args, {
-      stdio: ['pipe', 'pipe', 'inherit'],
-      env: { ...process.env, NODE_ENV: 'production' },
-    });
+  constructor(id: number, command: readonly string[]) {
+    // Without a compile cache, as in production: it would shorten the measured restart.
+    super(null, [], { command, env: { NODE_ENV: 'production', NODE_COMPILE_CACHE: undefined } });
+    this.child.stderr.pipe(process.stderr);
     this.id = id;
-    this.#child = child;
-    this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
     this.ready = this.#nextResult();
   }
 
   get cpuMs(): number {
-    const tasks = `/proc/${this.#child.pid}/task`;
+    const tasks = `/proc/${this.child.pid}/task`;
     const nanoseconds = readdirSync(tasks).map((task) =>
       parseFloat(readFileSync(`${tasks}/${task}/schedstat`, 'utf8')),
     );
@@ -34,27 +27,16 @@ export class HostProcess {
   }
 
   get residentBytes(): number {
-    return 1024 * Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${this.#child.pid}/status`, 'utf8'))?.[1]);
+    return 1024 * Number(/RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${this.child.pid}/status`, 'utf8'))?.[1]);
   }
 
   ask<Name extends keyof Commands>(name: Name, command: Commands[Name][0]): Promise<Commands[Name][1]> {
-    this.#child.stdin?.write(`${JSON.stringify({ do: name, ...command })}\n`);
+    this.child.stdin.write(`${JSON.stringify({ do: name, ...command })}\n`);
     return this.#nextResult();
   }
 
-  async kill(): Promise<void> {
-    if (this.#child.kill('SIGKILL')) {
-      await once(this.#child, 'exit');
-    }
-  }
-
   async #nextResult<Result>(): Promise<Result> {
-    for (let line = await this.#lines.next(); line.done !== true; line = await this.#lines.next()) {
-      if (line.value.startsWith('{')) {
-        return JSON.parse(line.value);
-      }
-    }
-    throw new Error(`host ${this.id} has exited`);
+    return JSON.parse(await this.nextLine(/^\{/));
   }
 }
 

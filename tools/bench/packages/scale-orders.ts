@@ -1,6 +1,5 @@
 /** Typed commands on 30,000 orders in memory, on three durable nodes. */
 import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { RpcClient } from '../../shared/rpc.ts';
@@ -10,7 +9,6 @@ import type { LoadOptions, LoadResult } from '../support/load.ts';
 import { alternate, chosenLevels, type ScenarioSettings } from '../support/scenario.ts';
 import type { OrdersMethods, Usage } from './scale-orders-member.ts';
 
-const CALL_TIMEOUT_MS = 600_000;
 const MB = 1e6;
 
 type Member = RpcClient<OrdersMethods>;
@@ -24,26 +22,19 @@ export async function* measureOrders(settings: ScenarioSettings): AsyncGenerator
   await using cleanup = new AsyncDisposableStack();
   const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
   const peers = await freeAddresses(3);
-  const members = peers.map(() => {
-    const child = fork(new URL('scale-orders-member.ts', import.meta.url));
-    const exit = once(child, 'exit');
-    cleanup.defer(async () => {
-      child.kill('SIGKILL');
-      await exit;
-    });
-    return new RpcClient<OrdersMethods>(child);
-  });
+  const program = new URL('scale-orders-member.ts', import.meta.url);
+  const members = peers.map(() => cleanup.use(new RpcClient<OrdersMethods>(fork(program))));
   const start = (member: Member, at: number): Promise<boolean> =>
-    member.call('start', { id: at + 1, peers, directory: join(directory, `${at}`) }, CALL_TIMEOUT_MS);
+    member.call('start', { id: at + 1, peers, directory: join(directory, `${at}`) });
   const leader = members[(await Promise.all(members.map(start))).indexOf(true)];
   if (leader === undefined) {
     throw new Error('no node leads');
   }
   const count = settings.isQuick ? 300 : 30_000;
-  await leader.call('fill', { count }, CALL_TIMEOUT_MS);
-  const snapshotBytes = await leader.call('snapshot', null, CALL_TIMEOUT_MS);
+  await leader.call('fill', { count });
+  const snapshotBytes = await leader.call('snapshot', null);
   yield plainFigure(`${count} orders: snapshot`, 'MB', [snapshotBytes / MB]);
-  yield plainFigure(`${count} orders: live heap`, 'MB', [(await leader.call('liveBytes', null, CALL_TIMEOUT_MS)) / MB]);
+  yield plainFigure(`${count} orders: live heap`, 'MB', [(await leader.call('liveBytes', null)) / MB]);
   const length = { durationMs: 1000 * (settings.seconds ?? (settings.isQuick ? 0.2 : 5)) };
   for (const inFlight of chosenLevels(settings, [16, 256])) {
     const results = await alternate(MODES, 1 + settings.repeats, ({ hasSnapshots }) =>
@@ -68,16 +59,15 @@ async function runRound(
   { leader, members, hasSnapshots }: { leader: Member; members: readonly Member[]; hasSnapshots: boolean },
   options: LoadOptions,
 ): Promise<{ readonly load: LoadResult; readonly usage: readonly Usage[] }> {
-  const takeUsage = (): Promise<Usage[]> =>
-    Promise.all(members.map((member) => member.call('takeUsage', null, CALL_TIMEOUT_MS)));
+  const takeUsage = (): Promise<Usage[]> => Promise.all(members.map((member) => member.call('takeUsage', null)));
   await takeUsage();
   const ending = new AbortController();
   const keepBuilding = async (member: Member): Promise<void> => {
     while (hasSnapshots && !ending.signal.aborted) {
-      await member.call('snapshot', null, CALL_TIMEOUT_MS);
+      await member.call('snapshot', null);
     }
   };
-  const loading = leader.call('load', options, CALL_TIMEOUT_MS).finally(() => ending.abort());
+  const loading = leader.call('load', options).finally(() => ending.abort());
   const [load] = await Promise.all([loading, ...members.map(keepBuilding)]);
   return { load, usage: await takeUsage() };
 }

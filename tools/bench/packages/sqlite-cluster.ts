@@ -1,7 +1,6 @@
 /** Three processes of zlayer-sqlite, which run the loads of the comparison with PostgreSQL. */
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import type { DatabaseOptions } from 'zlayer-sqlite';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
@@ -11,8 +10,6 @@ import type { FixedRateSystem } from '../support/fixed-rate.ts';
 import type { LoadOptions, LoadResult } from '../support/load.ts';
 import type { SqliteMethods } from './sqlite-process.ts';
 import type { Operation } from './sqlite-table.ts';
-
-const CALL_TIMEOUT_MS = 3_600_000;
 
 interface Cluster extends AsyncDisposable {
   /** Runs a load in the leader's process. */
@@ -27,36 +24,31 @@ export async function startCluster(
   sqlAddresses: readonly string[] = [],
 ): Promise<Cluster> {
   const [peers, scratch] = [await freeAddresses(3), await makeScratch()];
-  const nodes = peers.map((address, index) => {
-    const child = fork(new URL('sqlite-process.ts', import.meta.url));
-    return { id: index + 1, address, child, exit: once(child, 'exit'), rpc: new RpcClient<SqliteMethods>(child) };
-  });
   await using cleanup = new AsyncDisposableStack();
-  cleanup.defer(async () => {
-    for (const { child, exit } of nodes.filter((node) => node.child.connected)) {
-      child.disconnect();
-      await exit;
-    }
-    await scratch.remove();
+  cleanup.defer(() => scratch.remove());
+  const nodes = peers.map((address, index) => {
+    const rpc = new RpcClient<SqliteMethods>(fork(new URL('sqlite-process.ts', import.meta.url)));
+    cleanup.defer(() => rpc.disconnect());
+    return { id: index + 1, address, rpc };
   });
   await Promise.all(
     nodes.map(({ id, address, rpc }) => {
       const own = { id, address, peers, directory: join(scratch.directory, `${id}`) };
       const sqlAddress = sqlAddresses[id - 1];
-      return rpc.call(
-        'open',
-        { ...options, ...own, ...(sqlAddress !== undefined && { remote: { address: sqlAddress } }) },
-        CALL_TIMEOUT_MS,
-      );
+      return rpc.call('open', {
+        ...options,
+        ...own,
+        ...(sqlAddress !== undefined && { remote: { address: sqlAddress } }),
+      });
     }),
   );
   const leader = nodes[0] ?? assert.fail();
-  const load: Cluster['load'] = (operation, options) => leader.rpc.call(operation, options, CALL_TIMEOUT_MS);
+  const load: Cluster['load'] = (operation, options) => leader.rpc.call(operation, options);
   const callers: Cluster['callers'] = (operation) =>
     nodes.map(
       ({ rpc }) =>
         (schedule) =>
-          rpc.call('schedule', { operation, schedule }, CALL_TIMEOUT_MS),
+          rpc.call('schedule', { operation, schedule }),
     );
   return Object.assign(cleanup.move(), { load, callers });
 }

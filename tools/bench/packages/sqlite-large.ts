@@ -1,7 +1,6 @@
 /** The life of a large database on real processes: an import, a migration, a crash, a new node and a restore. */
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
+import { fork } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -15,7 +14,7 @@ import { type Scenario, timeMs } from '../support/scenario.ts';
 import type { LargeMethods } from './sqlite-large-process.ts';
 
 const MB = 1_000_000;
-const CALL_TIMEOUT_MS = 3_600_000;
+const WAIT_TIMEOUT_MS = 3_600_000;
 const POLL_INTERVAL_MS = 100;
 /** Four rows fill a page. */
 const ROWS_PER_MB = MB / 1024;
@@ -45,25 +44,25 @@ function sizeOf(path: string): number {
 class Process {
   readonly name: string;
   readonly directory: string;
-  #child: ChildProcess;
   #rpc: RpcClient<LargeMethods>;
 
   constructor(name: string, directory: string) {
     this.name = name;
     this.directory = directory;
-    this.#child = fork(new URL('sqlite-large-process.ts', import.meta.url));
-    this.#rpc = new RpcClient(this.#child);
+    this.#rpc = new RpcClient(fork(new URL('sqlite-large-process.ts', import.meta.url)));
   }
 
   call<Name extends keyof LargeMethods>(method: Name, params: LargeMethods[Name]['params']) {
-    return this.#rpc.call(method, params, CALL_TIMEOUT_MS);
+    return this.#rpc.call(method, params);
   }
 
   /** The size of its directory, and of the unlinked files that it has open. */
   get diskBytes(): number {
     const list = (directory: string, recursive: boolean): string[] =>
       existsSync(directory) ? readdirSync(directory, { recursive }).map((name) => join(directory, `${name}`)) : [];
-    const open = list(`/proc/${this.#child.pid}/fd`, false).map((path) => statSync(path, { throwIfNoEntry: false }));
+    const open = list(`/proc/${this.#rpc.child.pid}/fd`, false).map((path) =>
+      statSync(path, { throwIfNoEntry: false }),
+    );
     const sizes = [
       ...list(this.directory, true).map(sizeOf),
       ...open.map((file) => (file?.nlink === 0 ? file.size : 0)),
@@ -71,17 +70,13 @@ class Process {
     return sizes.reduce((sum, size) => sum + size, 0);
   }
 
-  async kill(): Promise<void> {
-    const exit = once(this.#child, 'exit');
-    if (this.#child.kill('SIGKILL')) {
-      await exit;
-    }
+  kill(): Promise<void> {
+    return this.#rpc.kill();
   }
 
   async restart(): Promise<void> {
     await this.kill();
-    this.#child = fork(new URL('sqlite-large-process.ts', import.meta.url));
-    this.#rpc = new RpcClient(this.#child);
+    this.#rpc = new RpcClient(fork(new URL('sqlite-large-process.ts', import.meta.url)));
   }
 }
 
@@ -112,7 +107,7 @@ async function measurePhase(phase: string, processes: readonly Process[], run: (
 }
 
 async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  const deadlineMs = performance.now() + CALL_TIMEOUT_MS;
+  const deadlineMs = performance.now() + WAIT_TIMEOUT_MS;
   while (!(await condition())) {
     assert.ok(performance.now() < deadlineMs, `timed out waiting for ${condition}`);
     await sleep(POLL_INTERVAL_MS);

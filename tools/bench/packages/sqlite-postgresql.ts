@@ -1,6 +1,5 @@
 /** Compares zlayer-sqlite, embedded and through `@libsql/client`, with PostgreSQL through `pg`. Each has three servers. */
 import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { type Client, createClient } from '@libsql/client/http';
 import type { Pool } from 'pg';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
@@ -55,16 +54,9 @@ function connect(address: string): Client {
 
 async function startEmptyServer(): Promise<AsyncDisposable & { readonly address: string }> {
   const [address = ''] = await freeAddresses(1);
-  const child = fork(new URL('empty-sql-process.ts', import.meta.url));
-  const exit = once(child, 'exit');
-  await new RpcClient<EmptySqlMethods>(child).call('listen', address, START_TIMEOUT_MS);
-  return {
-    address,
-    async [Symbol.asyncDispose]() {
-      child.disconnect();
-      await exit;
-    },
-  };
+  const rpc = new RpcClient<EmptySqlMethods>(fork(new URL('empty-sql-process.ts', import.meta.url)));
+  await rpc.call('listen', address, START_TIMEOUT_MS);
+  return { address, [Symbol.asyncDispose]: () => rpc.disconnect() };
 }
 
 function libsqlOperations(client: Client): Operations {

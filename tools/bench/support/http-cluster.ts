@@ -10,19 +10,9 @@ import type { NodeMethods, NodeSetup, NodeStatus } from './node-methods.ts';
 
 export const NODE_PROCESS: URL = new URL('../node-process.ts', import.meta.url);
 
-/** Longer than any load. It only ensures that a hung node fails its scenario. */
-const CALL_TIMEOUT_MS = 3_600_000;
-
-interface StartedNode {
-  readonly nodeId: number;
-  readonly address: string;
-}
-
-export class NodeHandle {
-  readonly nodeId: number;
-  readonly address: string;
-  readonly #child: ChildProcess;
-  readonly #rpc: RpcClient<NodeMethods>;
+export class NodeHandle extends RpcClient<NodeMethods> {
+  nodeId = 0;
+  address = '';
 
   /** Starts a node in a new process. It may not be a member yet. */
   static async start(
@@ -30,36 +20,14 @@ export class NodeHandle {
     setup: Omit<NodeMethods['start']['params'], 'nodeId'>,
     child: ChildProcess = fork(NODE_PROCESS),
   ): Promise<NodeHandle> {
-    const rpc = new RpcClient<NodeMethods>(child);
-    const started = await rpc.call('start', { nodeId, ...setup }, CALL_TIMEOUT_MS);
-    return new NodeHandle(child, rpc, { nodeId, ...started });
-  }
-
-  private constructor(child: ChildProcess, rpc: RpcClient<NodeMethods>, { nodeId, address }: StartedNode) {
-    this.#child = child;
-    this.#rpc = rpc;
-    this.nodeId = nodeId;
-    this.address = address;
-  }
-
-  /** @throws Error if the call failed or the process exited */
-  call<Name extends keyof NodeMethods>(
-    method: Name,
-    params: NodeMethods[Name]['params'],
-  ): Promise<NodeMethods[Name]['result']> {
-    return this.#rpc.call(method, params, CALL_TIMEOUT_MS);
-  }
-
-  /** Kills the process with SIGKILL, to simulate a crash. */
-  async kill(): Promise<void> {
-    if (this.#child.exitCode === null && this.#child.signalCode === null) {
-      await this.#end(() => this.#child.kill('SIGKILL'));
-    }
+    const node = new NodeHandle(child);
+    const { address } = await node.call('start', { nodeId, ...setup });
+    return Object.assign(node, { nodeId, address });
   }
 
   /** Suspends the process and its children. Its connections stay open and silent, like those of a lost machine. */
   freeze(): void {
-    const { pid } = this.#child;
+    const { pid } = this.child;
     const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];
     for (const each of [pid, ...children]) {
       process.kill(Number(each), 'SIGSTOP');
@@ -68,14 +36,7 @@ export class NodeHandle {
 
   async stop(): Promise<void> {
     await this.call('stop', null);
-    await this.#end(() => this.#child.disconnect());
-  }
-
-  #end(request: () => void): Promise<void> {
-    return new Promise((resolve) => {
-      this.#child.once('exit', () => resolve());
-      request();
-    });
+    await this.disconnect();
   }
 }
 

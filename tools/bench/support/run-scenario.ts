@@ -1,6 +1,5 @@
 /** Runs a scenario in a child process and collects its figures. */
 import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { RpcClient } from '../../shared/rpc.ts';
 import type { Figure } from './figure.ts';
 import type { Scenario, ScenarioMethods, ScenarioSettings } from './scenario.ts';
@@ -32,7 +31,6 @@ export async function runScenario({ name }: Scenario, options: ScenarioOptions):
   // Disables development-only checks. The node processes inherit this environment.
   const env = { ...process.env, NODE_ENV: 'production' };
   const child = fork(SCENARIO_PROCESS, { env, execArgv: [...process.execArgv, '--expose-gc', ...flags] });
-  const ended = once(child, 'exit');
   const rpc = new RpcClient<ScenarioMethods>(child, (event) => {
     // Figures are the only events that a scenario process sends.
     const figure = event as Figure;
@@ -44,9 +42,6 @@ export async function runScenario({ name }: Scenario, options: ScenarioOptions):
   } catch (failure) {
     error = failure instanceof Error ? failure.message : String(failure);
   }
-  if (child.connected) {
-    child.disconnect();
-  }
-  await ended;
+  await rpc.disconnect();
   return { figures, seconds: (performance.now() - startMs) / 1000, error };
 }

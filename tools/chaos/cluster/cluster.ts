@@ -3,11 +3,11 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ConsensusConfig } from 'zlayer-consensus';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
 import type { ClusterNetwork } from '../network/cluster-network.ts';
 import type { Launcher } from '../support/launch.ts';
-import type { NodeCommands, NodeStatus, NodeStopped } from './node-commands.ts';
-import { NodeHandle } from './node-handle.ts';
+import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
 
 /** The ID distance between successive nodes in a slot: node 23 is the third node in the third slot. */
 const GENERATION = 10;
@@ -19,7 +19,7 @@ export class Member {
   /** Changes when the node is replaced. */
   nodeId: number;
   /** `null` while no process is running. */
-  handle: NodeHandle | null = null;
+  handle: RpcClient<NodeCommands> | null = null;
   isPaused = false;
   /** True while a nemesis has the exclusive right to start, stop or pause the process. */
   isClaimed = false;
@@ -59,6 +59,10 @@ const NODE_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   minFreeDiskBytes: 0,
 });
 
+/** Includes opening and verifying the storage on a busy machine. */
+const START_MS = 30_000;
+const STOP_MS = 10_000;
+const COMMAND_TIMEOUT_MS = 12_000;
 const FORM_MS = 120_000;
 const STATUS_MS = 700;
 const POLL_MS = 50;
@@ -81,7 +85,7 @@ export interface ClusterOptions {
   /** Returns extra environment variables for the process in a slot, for example to fake its clock. */
   readonly environmentOf: (slot: number) => Readonly<Record<string, string>>;
   /** Called whenever a node process has started, since its port or node ID may have changed. */
-  readonly onMoved: (member: Member) => void;
+  readonly onMoved: (member: Member, clientPort: number) => void;
   /** Called when a node stops unexpectedly. */
   readonly onUnexpectedStop: (member: Member, message: string) => void;
 }
@@ -130,33 +134,39 @@ export class Cluster {
     await mkdir(directory, { recursive: true });
     member.stopped = null;
     member.isStopExpected = false;
-    const handle = await NodeHandle.start({
-      launcher,
-      launch: {
-        node: this.#options.executables[slot],
-        namespace: where.namespace,
-        environment: environmentOf(slot),
-        logFile: join(logDirectory, `node-${nodeId}.log`),
-      },
-      setup: {
-        ...where,
-        nodeId,
-        directory,
-        isStateOnDisk,
-        workload,
-        config: { ...NODE_CONFIG, leaseReads: this.#options.nextLeaseReads() },
-        run,
-        peers: this.members.map((other) => this.addressOf(other)),
-        backupLocation: this.#options.backupLocation,
-        importFile,
-      },
-      onStopped: (notification) => this.#onStopped(member, notification),
-      onExit: (code, signal) => this.#onExit(member, code, signal),
+    const child = launcher.launch({
+      module: 'cluster/node-process.ts',
+      node: this.#options.executables[slot],
+      namespace: where.namespace,
+      environment: environmentOf(slot),
+      logFile: join(logDirectory, `node-${nodeId}.log`),
     });
+    const setup: NodeSetup = {
+      ...where,
+      nodeId,
+      directory,
+      isStateOnDisk,
+      workload,
+      config: { ...NODE_CONFIG, leaseReads: this.#options.nextLeaseReads() },
+      run,
+      peers: this.members.map((other) => this.addressOf(other)),
+      backupLocation: this.#options.backupLocation,
+      importFile,
+    };
+    // Safe: the only event is that the node has stopped with an error. Its process keeps running.
+    const handle = new RpcClient<NodeCommands>(child, (event) => this.#onStopped(member, event as NodeStopped));
+    const { peerPort, clientPort } = await handle.call('start', setup, START_MS).catch((error: unknown) => {
+      child.kill('SIGKILL');
+      throw error;
+    });
+    child.once('exit', (code, signal) => this.#onExit(member, code, signal));
+    if (!handle.isRunning) {
+      this.#onExit(member, child.exitCode, child.signalCode);
+    }
     member.handle = handle;
     member.isPaused = false;
-    await network.setPeerPort(slot, handle.peerPort);
-    this.#options.onMoved(member);
+    await network.setPeerPort(slot, peerPort);
+    this.#options.onMoved(member, clientPort);
   }
 
   async kill(member: Member): Promise<void> {
@@ -172,19 +182,20 @@ export class Cluster {
     const { handle } = member;
     member.isStopExpected = true;
     try {
-      await handle?.stop();
+      await handle?.call('stop', null, STOP_MS);
     } finally {
+      await handle?.kill();
       member.handle = null;
     }
   }
 
   pause(member: Member): void {
     member.isPaused = true;
-    member.handle?.pause();
+    member.handle?.child.kill('SIGSTOP');
   }
 
   resume(member: Member): void {
-    member.handle?.resume();
+    member.handle?.child.kill('SIGCONT');
     member.isPaused = false;
   }
 
@@ -192,7 +203,7 @@ export class Cluster {
     member: Member,
     command: Name,
     params: NodeCommands[Name]['params'],
-    timeoutMs?: number,
+    timeoutMs: number = COMMAND_TIMEOUT_MS,
   ): Promise<NodeCommands[Name]['result']> {
     if (member.handle === null) {
       throw new Error(`node ${member.nodeId} is down`);
