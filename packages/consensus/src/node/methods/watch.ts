@@ -176,7 +176,10 @@ export class WatchSet<Source> {
       this.#subscriberCount -= 1;
       if (topic.subscribers.size === 0 && this.topics.get(topic.key) === topic) {
         this.#idle.set(topic, this.#deps.clock.nowMs() + this.#deps.lingerMs);
-        this.#dropIdle();
+        // The end of a poll leaves all its topics at once. One look at the oldest ones is enough.
+        if (this.#dropTimer === null) {
+          this.#dropIdle();
+        }
       }
     }
   }
