@@ -136,7 +136,7 @@ await runCommand(async (argv) => {
   const { groups, rounds, dragonboat } = createCommand('bench -- groups', 'Measures many groups on three hosts.')
     .option('--groups <count>', 'the number of groups', integer({ min: 3 }), 1000)
     .option('--rounds <count>', 'alternating rounds; the table has their medians', integer({ min: 1 }), 3)
-    .option('--dragonboat', 'also measure dragonboat; needs Go, 3 GB of memory and 7 GB of disk', false)
+    .option('--dragonboat', 'also measure dragonboat; needs Go, 3 GB of memory and 20 GB of disk', false)
     .parse(argv, { from: 'user' })
     .opts<{ groups: number; rounds: number; dragonboat: boolean }>();
   const systems = dragonboat ? [buildOwn(), buildDragonboat()] : [buildOwn()];
