@@ -6,7 +6,7 @@ import { ConsensusClient } from 'zlayer-consensus/client';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { PART_BYTES } from '../src/backup/protocol.ts';
-import { BACKUP_OPERATIONS } from '../src/host/operations.ts';
+import { OPERATIONS } from '../src/host/operations.ts';
 import { GroupClient, startHost } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 
@@ -65,8 +65,9 @@ test('logs a transfer once, and a deletion, with the caller and the key but no c
 
 test('logs every administrative operation except polls, whatever its arguments are', async (t) => {
   const { raw, lines, requested } = await start(t);
-  const audited = [...Object.keys(BACKUP_OPERATIONS), 'drain', 'upgrade', 'list-diverged', 'replace-state', 'delete'];
-  for (const operation of [...audited, 'drain-progress', 'list-upgrades', 'list', 'locate']) {
+  const unaudited = ['create', 'locate', 'list', 'status', 'drain-progress', 'list-upgrades'];
+  const audited = Object.keys(OPERATIONS).filter((operation) => !unaudited.includes(operation));
+  for (const operation of Object.keys(OPERATIONS)) {
     await Promise.allSettled([raw.call({ operation, kind: 'list', key: 'a', after: 0, id: 1n, from: { private: 1 } })]);
   }
   assert.deepEqual(requested(), audited);

@@ -5,13 +5,13 @@ import { ConsensusClient } from 'zlayer-consensus/client';
 import type { Authorize } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { GroupClient, memoryKind, startHost } from 'zlayer-groups';
-import type { Operations } from '../../../packages/groups/src/backup/client-protocol.ts';
 import type { ReadPart } from '../../../packages/groups/src/backup/protocol.ts';
 import {
   applyToCatalogue,
   type CatalogueState,
   initialCatalogue,
 } from '../../../packages/groups/src/catalogue/catalogue-state.ts';
+import type { Operations } from '../../../packages/groups/src/client/protocol.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { until } from '../../../test/support/until.ts';
 import type { FuzzTarget } from '../run/target.ts';

@@ -1,6 +1,6 @@
 /** Decides what the audit events say about the administrative operations of a host. */
 
-import type { Operations } from '../backup/client-protocol.ts';
+import type { Operations } from '../client/protocol.ts';
 
 /**
  * The arguments that are logged. This is an allowlist, so that the contents of a group are never logged. The group's

@@ -3,12 +3,12 @@
 import type { NodeId } from 'zlayer-consensus';
 import type { PeerRequest } from 'zlayer-consensus/ports';
 import { schema as is, type Schema } from 'zlayer-consensus/toolkit';
+import type { BackupOperations } from '../backup/protocol.ts';
 import type { GroupPage, ListQuery } from '../catalogue/listing.ts';
 import type { GroupName } from '../catalogue/names.ts';
 import { peerRequest } from '../routing/router.ts';
 import type { GroupsStatus } from '../status/status.ts';
 import type { DivergedGroup, ReplacedGroup, ReplaceRequest } from '../upkeep/diverged-groups.ts';
-import type { BackupOperations } from './protocol.ts';
 
 /** The remote method that wraps a `propose` or `query` call for a group. It returns the wrapped call's response. */
 export const GROUP_REQUEST = 'group-request';
