@@ -12,7 +12,7 @@ export function summarizeGroups(status: GroupsStatus | string): Summary {
   const findings = [
     status.restore ? describeRestore(status.restore) : false,
     unavailableCount > 0 && `Calls to ${plural(unavailableCount, 'group')} fail without a quorum.`,
-    (status.groups?.diverged?.length ?? 0) > 0 && 'The states of some groups differ: stop any rollout, and see below.',
+    (status.groups?.diverged.length ?? 0) > 0 && 'The states of some groups differ: stop any rollout, and see below.',
     underReplicatedCount > 0 && `Replicas are missing or differ in ${plural(underReplicatedCount, 'group')}.`,
     ...hosts.filter(({ isReachable }) => !isReachable).map(describeAbsentHost),
     hosts.some(({ load }) => load !== null && load.failedCount > 0) && "Replicas have failed: see their host's log.",
