@@ -12,7 +12,8 @@ const ACCOUNT_COUNT = 64;
 
 const ENDINGS = ['succeeds', 'rejects', 'throws', 'succeeds', 'throws'] as const;
 
-const FAILURE = 'the transfer fails on purpose';
+/** The name of an error. Unlike its message, the name is stored for a retry that reaches a restarted node. */
+const FAILURE = 'PlannedFailure';
 
 export interface Ledger {
   /** Ordered by the time of the last debit. */
@@ -62,7 +63,7 @@ export function applyTransfer(
   accounts.delete(from);
   accounts.set(from, payer);
   if (ending === 'throws') {
-    throw new Error(FAILURE);
+    throw Object.assign(new Error('the transfer fails on purpose'), { name: FAILURE });
   }
   if (ending === 'rejects') {
     return reject({ code: 'REFUSED' });
@@ -74,7 +75,7 @@ export function applyTransfer(
 
 /** Catches the error of a transfer that has thrown on purpose, and was rolled back. */
 export function ignorePlannedFailure(error: unknown): void {
-  const isPlanned = ConsensusError.is(error) && error.code === 'APPLY_FAILED' && error.thrown.message === FAILURE;
+  const isPlanned = ConsensusError.is(error) && error.code === 'APPLY_FAILED' && error.thrown.name === FAILURE;
   if (!isPlanned || !error.isUndone) {
     throw error;
   }
