@@ -75,7 +75,7 @@ test('names missing and invalid files', (t) => {
     [own, /https with all of/],
     [{ ...own, peerKeyFile: undefined }, /peerKeyFile: is required/],
     [{ ...own, peerKeyFile: file('other', makeCertificate('other').key) }, /contains the key of peerCertFile/],
-    [{ ...own, peerTrustedCaFile: own.peerKeyFile }, /peerTrustedCaFile .* contains a certificate/],
+    [{ ...own, peerTrustedCaFile: own.peerKeyFile }, /peerTrustedCaFile: .*key contains no PEM certificate/],
     [{ ...own, peerTrustedCaFile: mixed }, /peerTrustedCaFile .* 'CN=authority 0' without its root/],
   ];
   for (const [options, message] of rejected) {

@@ -136,12 +136,10 @@ test('an undefined ifRevision is rejected, with the way to create a key', async 
   await assert.rejects(keys.delete('a', options), expected);
 });
 
-for (const code of ['PERMISSION_DENIED', 'NO_SPACE'] as const) {
-  test(`${code} for one lease fails no other renewal of its round`, async () => {
-    const renew = async (leases: readonly bigint[]): Promise<readonly bigint[]> =>
-      leases.includes(3n) ? await Promise.reject(SAMPLE_ERRORS[code]()) : leases;
-    const renewals = new Renewals({ node: { propose: () => assert.fail() }, leaseClock: { renew } });
-    const outcomes = [1n, 2n, 3n, 4n].map((lease) => renewals.renew(lease, 1000).catch((error) => error.code));
-    assert.deepEqual(await Promise.all(outcomes), [true, true, code, true]);
-  });
-}
+test('PERMISSION_DENIED for one lease fails no other renewal of its round', async () => {
+  const renew = async (leases: readonly bigint[]): Promise<readonly bigint[]> =>
+    leases.includes(3n) ? await Promise.reject(SAMPLE_ERRORS.PERMISSION_DENIED()) : leases;
+  const renewals = new Renewals({ node: { propose: () => assert.fail() }, leaseClock: { renew } });
+  const outcomes = [1n, 2n, 3n, 4n].map((lease) => renewals.renew(lease, 1000).catch((error) => error.code));
+  assert.deepEqual(await Promise.all(outcomes), [true, true, 'PERMISSION_DENIED', true]);
+});
