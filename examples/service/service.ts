@@ -37,13 +37,8 @@ const app = define({ commands: { hit, addJob }, internalCommands: { reset, runJo
 const id = Number(process.argv[2]);
 const { PEERS = '127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003', PORT, DATA } = process.env;
 const peers = PEERS.split(',');
-const node = await startNode({
-  id,
-  address: peers[id - 1] ?? '',
-  peers,
-  directory: `${DATA || 'data'}/service-${id}`,
-  app,
-});
+const directory = `${DATA || 'data'}/service-${id}`;
+const node = await startNode({ id, address: peers[id - 1] ?? '', peers, directory, app });
 const http = Fastify().setErrorHandler((error, _request, reply) => reply.code(httpStatus(error)).send(error));
 http.post<{ Params: { user: string } }>('/hits/:user', async ({ params, headers }, reply) => {
   const result = await node.commands.hit(params, { idempotencyKey: headers['idempotency-key']?.toString() });
