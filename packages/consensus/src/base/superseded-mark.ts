@@ -4,6 +4,9 @@ import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 
 const MARK = 'zlayer:superseded';
 
+/** Beside the mark, this field holds metadata that is not an object, and so cannot take the mark itself. */
+const WRAPPED = 'zlayer:metadata';
+
 /** True if a cluster that has superseded this one runs in the place of this member. */
 export function isMarkedSuperseded({ metadata }: Pick<BasicNode, 'metadata'>): boolean {
   return Object(metadata)[MARK] === true;
@@ -15,10 +18,13 @@ export function withoutMark(metadata: JsonValue | null): JsonValue | null {
     return metadata;
   }
   const { [MARK]: _mark, ...rest } = Object(metadata);
+  if (WRAPPED in rest) {
+    return rest[WRAPPED];
+  }
   return Object.keys(rest).length > 0 ? rest : null;
 }
 
 export function withMark(metadata: JsonValue | null): JsonValue {
   const isRecord = typeof metadata === 'object' && !Array.isArray(metadata);
-  return { ...(isRecord && metadata), [MARK]: true };
+  return { ...(isRecord ? metadata : { [WRAPPED]: metadata }), [MARK]: true };
 }
