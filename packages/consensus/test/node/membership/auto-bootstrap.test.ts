@@ -195,7 +195,7 @@ describe('a node that lost its store', () => {
     assert.ok(error instanceof IdentityError);
     assert.match(
       error.message,
-      /its data was lost or replaced.*`zlayer-consensus remove --url URL --id 1`.* add .* --address n1:1`/,
+      /its data was lost or replaced.*never an older copy.*`zlayer-consensus remove --url URL --id 1`.* add .* --address n1:1`/,
     );
     assert.ok((await errorOf(empty.bootstrap())) instanceof IdentityError, 'a manual bootstrap fails too');
     assert.deepEqual([empty.isInitialized(), empty.metrics().clusterId], [false, null]);
