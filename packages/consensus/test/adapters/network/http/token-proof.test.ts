@@ -164,7 +164,7 @@ describe('a server without the token', () => {
     'a server that imitates a handshake': [200, node, '', /allowPlainToken/],
     'a server that imitates a refusal': [409, node, superseded, /allowPlainToken/],
     'a server that imitates a challenge': [401, { 'x-zlayer-proof': 'nonce.proof' }, '', /did not prove/],
-    'a node without a token': [200, { ...node, 'x-zlayer-proof': 'refused' }, '', /has no token/],
+    'a node without a token': [200, { ...node, 'x-zlayer-proof': 'refused' }, '', /has no token.*allowUnauthenticated/],
   };
   for (const [name, [status, headers, body, message]] of Object.entries(cases)) {
     test(`gets only a hello: ${name}`, async (t) => {
