@@ -107,12 +107,22 @@ async function installFromGit(project: Project): Promise<void> {
   );
 }
 
+/** The published types omit internal members, so a call can compile against the sources but not against the package. */
+const BACKUPS = `
+import type { ConsensusNode } from 'zlayer-consensus';
+import { startBackups } from 'zlayer-consensus/offline';
+
+declare const node: ConsensusNode<string, number>;
+startBackups(node, { directory: 'data', folder: 'backups' });
+`;
+
 export async function checkReadme(project: Project): Promise<void> {
   await installFromGit(project);
   await runReadmeProgram(project, 'node');
 
   const entryPoints = Object.keys(library.exports).filter((path) => path !== './package.json');
   project.write('entry-points.mts', entryPoints.map((path) => `import '${join(library.name, path)}';`).join('\n'));
+  project.write('backups.mts', BACKUPS);
   const asReadmeSays = `--module nodenext --types node --typeRoots ${MODULES}@types`;
   const strict = '--strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --erasableSyntaxOnly';
   await project.run(`node ${MODULES}typescript/bin/tsc --noEmit --skipDefaultLibCheck ${asReadmeSays} ${strict} *.mts`);
