@@ -136,7 +136,8 @@ describe('startNode', () => {
     const created = [await create(1), await create(2)];
     t.after(() => Promise.all(created.map((node) => node.shutdown())));
     for (const node of created) {
-      const advice = `writing 'new' to ${fileOf(node.nodeId)} on node 1`;
+      // Node 2 does not know the path of node 1's file.
+      const advice = node.nodeId === 1 ? `writing 'new' to ${fileOf(1)} on node 1` : 'the log of node 1 says how';
       await until(() => node.health().reasons.some(({ message }) => message.includes(advice)));
     }
     writeFileSync(fileOf(1), 'new\n');
