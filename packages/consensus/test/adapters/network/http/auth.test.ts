@@ -115,7 +115,7 @@ describe('without a token or certificates', () => {
     const closed = await openNetwork(t, {});
     await assert.rejects(handshake(closed, addr), {
       code: 'UNAUTHENTICATED',
-      message: /cannot authenticate a server on another machine: set an authToken/,
+      message: /cannot authenticate a server on another machine: set an authToken on every node \(in startNode,/,
     });
     assert.equal(handler.admitted.items.length + handler.refused.items.length, 0);
     assert.equal(await handshake(await openNetwork(t, { allowUnauthenticated: true }), addr), 2);
