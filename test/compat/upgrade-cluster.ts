@@ -1,18 +1,27 @@
 /** Processes of `fixtures/upgrade-node.mjs` from two releases, under a load whose outcomes are recorded. */
 import assert from 'node:assert/strict';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { inspectStorage } from 'zlayer-consensus/offline';
+import { openStateReader } from 'zlayer-consensus-lmdb';
 import { Ledger } from '../../tools/chaos/lifecycle/ledger.ts';
 import { eventually } from '../../tools/chaos/support/failure.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess, type NodeProcessOptions } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { type Write, writeOf } from './upgrade-writes.ts';
 
 export type Release = 'previous' | 'current';
 
 export const PROGRAM = 'upgrade-node.mjs';
 export const LOCKS_PROGRAM = 'upgrade-locks.mjs';
+const { UPGRADE_HOST = '127.0.0.1' } = process.env;
+const TOKEN = 'token-of-the-upgrade-test';
+const NODES_MAX = 20;
+/** The files of a state in LMDB or SQLite. */
+const STATE_FILE = /^(state|db|db-.*)$/;
 const CLIENT_COUNT = 3;
 const PAUSE_MS = 50;
 const POLL_MS = 200;
@@ -21,6 +30,17 @@ const TIMEOUT_MS = 120_000;
 /** Repeats `attempt` until it succeeds. */
 export function retry<T>(attempt: () => Promise<T> | T): Promise<T> {
   return eventually(attempt, TIMEOUT_MS, POLL_MS);
+}
+
+function stateFilesIn(directory: string): string[] {
+  return readdirSync(directory).filter((name) => STATE_FILE.test(name));
+}
+
+function copyState(from: string, to: string): void {
+  mkdirSync(to, { recursive: true });
+  for (const name of stateFilesIn(from)) {
+    cpSync(join(from, name), join(to, name), { recursive: true });
+  }
 }
 
 interface Response {
@@ -74,6 +94,16 @@ export class Cluster {
   readonly serving: Map<number, Member> = new Map();
   /** Every process so far. */
   readonly history: { readonly id: number; readonly release: Release; readonly member: Member }[] = [];
+  /** The result of each acknowledged write, by its ID. */
+  readonly results: Map<number, unknown> = new Map();
+  /** The IDs of the writes that have failed, and may have been applied. */
+  readonly failed: Set<number> = new Set();
+  /** The number of writes that have begun, which is the ID of the next. */
+  writeCount = 0;
+  /** If true, the nodes that start from now on build no snapshot unless they must. */
+  keepsLog = false;
+  /** A process that gets writes like a member, and passes them to a client of the library. */
+  #client: Member | null = null;
   /** Since the last `takeTally`. `gapMs` is the longest time without an acknowledged write. */
   #tally = { acknowledged: 0, failed: [] as string[], gapMs: 0 };
   #acknowledgedAtMs = 0;
@@ -90,7 +120,7 @@ export class Cluster {
 
   /** Starts nodes 1 to 3 from the previous release, and the load, which runs until the test ends. */
   async form(): Promise<void> {
-    this.#addresses = await freeAddresses(20);
+    this.#addresses = (await freeAddresses(2 * NODES_MAX)).map((each) => each.replace('127.0.0.1', UPGRADE_HOST));
     await Promise.all([1, 2, 3].map((id) => this.start(id, 'previous')));
     this.#acknowledgedAtMs = performance.now();
     for (let client = 0; client < CLIENT_COUNT; client += 1) {
@@ -100,9 +130,24 @@ export class Cluster {
 
   /** Starts clients of the previous release that hold locks, and resolves when they do. */
   async holdLocks(): Promise<Member> {
-    const clients = new Member(this.#t, LOCKS_PROGRAM, { peers: this.#addresses.slice(0, 3) }, this.#in('previous'));
+    const clients = new Member(this.#t, LOCKS_PROGRAM, this.#access, this.#in('previous'));
     await clients.whenPrinted(/^started$/m);
     return clients;
+  }
+
+  /** Lets a client of this release make a share of the writes, in place of the earlier client. */
+  async useClient(release: Release): Promise<void> {
+    const settings = { ...this.#access, product: this.#product, isClient: true };
+    const client = new Member(this.#t, PROGRAM, settings, this.#in(release));
+    await client.whenPrinted(/^started$/m);
+    const earlier = this.#client;
+    this.#client = client;
+    await earlier?.kill('SIGTERM');
+  }
+
+  /** Has a line for each attempt of an effect. */
+  get effectsFile(): string {
+    return join(this.folder, 'effects');
   }
 
   /** The output of all processes. */
@@ -118,6 +163,32 @@ export class Cluster {
     return join(this.folder, `node-${id}`);
   }
 
+  /** The cluster version that a node has stored. */
+  versionOf(id: number): unknown {
+    return JSON.parse(readFileSync(join(this.directoryOf(id), 'begun.json'), 'utf8')).format;
+  }
+
+  /** Returns the last index of a stopped node's log, and the last one that a snapshot covers. */
+  async logOf(id: number): Promise<{ lastIndex: number; coveredIndex: number }> {
+    const { log, snapshots } = await inspectStorage({ directory: this.directoryOf(id), openStateReader });
+    const snapshotIndex = snapshots[0]?.snapshot.meta.lastLogId.index ?? 0;
+    return { lastIndex: log.lastLogId.index, coveredIndex: Math.max(snapshotIndex, log.lastPurged.index) };
+  }
+
+  /** Copies a stopped node's state on disk, if it has one. */
+  saveState(id: number): void {
+    copyState(this.directoryOf(id), `${this.directoryOf(id)}-state`);
+  }
+
+  /** Puts that copy back. After `kill -9` alone, a state on disk has almost all entries, and so replays none. */
+  revertState(id: number): void {
+    const directory = this.directoryOf(id);
+    for (const name of stateFilesIn(directory)) {
+      rmSync(join(directory, name), { recursive: true });
+    }
+    copyState(`${directory}-state`, directory);
+  }
+
   member(id: number): Member {
     return this.history.findLast((each) => each.id === id)?.member ?? assert.fail(`node ${id} was never started`);
   }
@@ -125,7 +196,8 @@ export class Cluster {
   /** Starts a process, and does not wait for it. IDs above 3 join the cluster. */
   launch(id: number, release: Release, settings: object = {}): Member {
     const allSettings = {
-      ...{ product: this.#product, store: join(this.folder, 'store'), peers: this.#addresses.slice(0, 3) },
+      ...{ ...this.#access, product: this.#product, release, store: join(this.folder, 'store') },
+      ...{ effectsFile: this.effectsFile, keepsLog: this.keepsLog, sqlAddress: this.addressOf(NODES_MAX + id) },
       ...{ id, address: this.addressOf(id), directory: this.directoryOf(id), join: id > 3, ...settings },
     };
     const member = new Member(this.#t, PROGRAM, allSettings, this.#in(release));
@@ -175,11 +247,35 @@ export class Cluster {
     }
   }
 
+  /** Repeats the writes with a key, each through another process. Those that have failed must succeed now. */
+  async repeatKeyed(): Promise<number> {
+    const ids = [...this.results.keys(), ...this.failed].filter((id) => writeOf(id).isKeyed);
+    const pending = ids.values();
+    const work = async (): Promise<void> => {
+      for (const id of pending) {
+        // The command that throws has no key, and would run again.
+        const result = await this.#write({ ...writeOf(id), throwsFirst: false }, 1);
+        const hadFailed = this.failed.delete(id);
+        if (hadFailed) {
+          this.ledger.end(id, 'ok');
+        } else {
+          assert.deepEqual(result, this.results.get(id), `write ${id} has another result`);
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: 20 }, work));
+    return ids.length;
+  }
+
   /** Returns the outcomes of the writes since the last call. */
   takeTally(): { acknowledged: number; failed: readonly string[]; gapMs: number } {
     const tally = this.#tally;
     this.#tally = { acknowledged: 0, failed: [], gapMs: 0 };
     return tally;
+  }
+
+  get #access(): object {
+    return { peers: this.#addresses.slice(0, 3), authToken: TOKEN };
   }
 
   #in(release: Release): NodeProcessOptions {
@@ -189,13 +285,15 @@ export class Cluster {
   async #keepWriting(): Promise<void> {
     while (!this.#t.signal.aborted) {
       const id = this.ledger.begin();
+      this.writeCount = id + 1;
       try {
-        await this.#write(id);
+        this.results.set(id, await this.#write(writeOf(id)));
         this.ledger.end(id, 'ok');
         this.#tally.acknowledged += 1;
         this.#tally.gapMs = Math.max(this.#tally.gapMs, performance.now() - this.#acknowledgedAtMs);
         this.#acknowledgedAtMs = performance.now();
       } catch (error) {
+        this.failed.add(id);
         this.#tally.failed.push(Object(error).message);
       }
       await delay(PAUSE_MS);
@@ -203,11 +301,18 @@ export class Cluster {
   }
 
   /** Retries only safe errors, on the next node, so the ledger shows one whose write was applied. */
-  async #write(id: number): Promise<void> {
-    for (let attempt = 0; ; attempt += 1) {
-      const members = [...this.serving.values()];
+  async #write(write: Write, firstAttempt = 0): Promise<unknown> {
+    // Every third write has a key, so the ID itself would send all of those to one of three nodes.
+    const turn = write.id + Math.floor(write.id / 12);
+    for (let attempt = firstAttempt; ; attempt += 1) {
+      const members = [...this.serving.values(), this.#client].filter((each) => each !== null);
+      const member = members[(turn + attempt) % members.length];
+      if (member === undefined) {
+        await delay(PAUSE_MS, undefined, { signal: this.#t.signal });
+        continue;
+      }
       try {
-        return await (members[(id + attempt) % members.length] ?? assert.fail('no node serves')).call('write', id);
+        return await member.call('write', write);
       } catch (error) {
         if (Object(error).retry !== 'safe') {
           throw error;

@@ -1,10 +1,10 @@
 /**
  * The upgrade test of CI and `npm run release`: takes each product from the tarballs of the previous release to those in
- * `release/`, under checked load. It rolls back while one node is not upgraded yet, and is refused afterwards. See
- * docs/internals/development.md for its settings.
+ * `release/`, under checked load. It rolls back while one node is not upgraded yet, and is refused afterwards. Then
+ * all nodes are killed, and replay the entries of both cluster versions. See docs/internals/development.md for its settings.
  */
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
@@ -13,6 +13,15 @@ import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
+import {
+  type Acknowledged,
+  type Audit,
+  checkAudit,
+  checkEffects,
+  notFound,
+  throwing,
+  withTimer,
+} from './upgrade-writes.ts';
 
 /** The commit of release 0.9.0. Change it after each release. */
 const PREVIOUS_RELEASE = '1eadabb6';
@@ -21,9 +30,17 @@ const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, 
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
 /** The backups of the other products hold only the application's data, and no cluster version. */
 const PRODUCTS_WITH_VERSIONED_BACKUPS = ['memory', 'lmdb', 'coordination', 'groups'];
+const NEW_VERSION = 7;
 const ACTIVATION = /activated cluster version 7/;
 const REFUSAL = /has format version 7|needs cluster version 7/;
-const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
+const PRODUCTS_WITH_COMMANDS = ['memory', 'lmdb', 'groups'];
+const PRODUCTS_WITH_KEYS = [...PRODUCTS_WITH_COMMANDS, 'sqlite'];
+/** The others are called over HTTP. */
+const PRODUCTS_WITH_CLIENTS = [...PRODUCTS_WITH_COMMANDS, 'coordination'];
+/** Before the new version, their commands keep the changes that they made before they threw. */
+const PRODUCTS_IN_MEMORY = ['memory', 'groups'];
+/** A node that is no member yet needs this to reach one of the previous release, unless that is on loopback. */
+const PLAIN_TOKEN = { allowPlainToken: true };
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|REPORTS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
@@ -63,6 +80,12 @@ async function expectRefusal(member: Member): Promise<void> {
   assert.doesNotMatch(member.stdout, /^started$/m);
 }
 
+/** The first write, and the index after which the log is to be replayed. */
+interface ReplayStart {
+  readonly writeId: number;
+  readonly index: number;
+}
+
 class Upgrade {
   readonly #product: string;
   readonly #cluster: Cluster;
@@ -70,6 +93,10 @@ class Upgrade {
   readonly #excused = new Map<Member, number>();
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
+  /** The writes that were acknowledged before the last node was upgraded; `null` until then. */
+  #oldIds: readonly number[] | null = null;
+  /** The first write that began after all nodes had the new version. */
+  #firstNewId = Number.POSITIVE_INFINITY;
   /** Clients of the previous release that hold locks throughout; only with `zlayer-coordination`. */
   #lockHolders: Member | null = null;
 
@@ -82,6 +109,7 @@ class Upgrade {
   async run(): Promise<void> {
     const cluster = this.#cluster;
     await this.#step('start', () => cluster.form().then(() => retry(() => cluster.member(1).call('writeLarge'))), true);
+    await this.#useClient('previous');
     this.#lockHolders = this.#product === 'coordination' ? await cluster.holdLocks() : null;
     const restoreOld = await this.#backUp('before');
     // SQLite fences no node: it repairs a file that differs.
@@ -93,13 +121,17 @@ class Upgrade {
     await this.#tryMixed('current');
     await this.#step('restore the backup from before', () => restoreOld('current'));
     await this.#useNewGroup('create a group beside the previous release', 1);
-    await this.#step('roll back', () => this.#roll('previous'));
-    await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
-    await this.#useNewGroup('use the new group after the rollback', 2);
-    await this.#step('upgrade again', () => this.#roll('current'));
     await this.#step('restore a new backup on the previous release', async () =>
       (await this.#backUp('mixed'))('previous'),
     );
+    await this.#step('audit beside the previous release', () => this.#audit());
+    cluster.keepsLog = true;
+    await this.#step('roll back', () => this.#rollBack());
+    await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
+    await this.#useNewGroup('use the new group after the rollback', 2);
+    await this.#step('upgrade node 1 again', () => this.#upgrade(1));
+    // The new release replays entries that the previous one has applied.
+    await this.#step('kill -9 and upgrade node 2', () => this.#upgrade(2, 'SIGKILL'), true);
     assert.doesNotMatch(cluster.output, ACTIVATION);
     await this.#finish();
     if (this.#lockHolders !== null) {
@@ -115,21 +147,109 @@ class Upgrade {
 
   /** Upgrades the last node, which activates the new cluster version. */
   async #finish(): Promise<void> {
-    const cluster = this.#cluster;
-    await this.#step('upgrade node 3', async () => {
-      await cluster.replace(3, 'current');
-      await retry(() => assert.match(cluster.output, ACTIVATION));
-    });
+    const start = await this.#step('upgrade node 3', () => this.#upgradeLast());
     await this.#useNewGroup('use the new group after the upgrade', 3);
+    await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
+    await this.#step('upgrade the client', () => this.#useClient('current'));
     await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
     await this.#step('restore a backup of the new version', () => this.#restoreNewBackup());
+    await this.#step('audit', () => this.#audit());
+  }
+
+  async #useClient(release: Release): Promise<void> {
+    if (PRODUCTS_WITH_CLIENTS.includes(this.#product)) {
+      await this.#cluster.useClient(release);
+    }
+  }
+
+  async #upgrade(id: number, signal?: 'SIGKILL'): Promise<void> {
+    await this.#cluster.stop(id, signal);
+    this.#cluster.saveState(id);
+    await this.#cluster.start(id, 'current');
+  }
+
+  /** A node builds a snapshot when it stops, so the entries of the old version to replay are written while it is down. */
+  async #upgradeLast(): Promise<ReplayStart> {
+    const cluster = this.#cluster;
+    await cluster.stop(3);
+    cluster.saveState(3);
+    const start = { writeId: cluster.writeCount, index: (await cluster.logOf(3)).lastIndex };
+    await cluster.check();
+    this.#oldIds = [...cluster.results.keys()];
+    await cluster.start(3, 'current');
+    await retry(() => assert.match(cluster.output, ACTIVATION));
+    for (const id of cluster.serving.keys()) {
+      await retry(() => assert.equal(cluster.versionOf(id), NEW_VERSION));
+    }
+    this.#firstNewId = cluster.writeCount;
+    return start;
+  }
+
+  /** Each node must run all entries since `start` again, and get the same results. */
+  async #killAll(start: ReplayStart): Promise<void> {
+    const cluster = this.#cluster;
+    const ids = [...cluster.serving.keys()];
+    const { writes, audits } = await this.#audit();
+    await Promise.all(ids.map((id) => cluster.stop(id, 'SIGKILL')));
+    for (const id of ids) {
+      cluster.revertState(id);
+      const { lastIndex, coveredIndex } = await cluster.logOf(id);
+      assert.ok(coveredIndex <= start.index, `a snapshot of node ${id} covers entries that it should replay`);
+      console.log(`${this.#product}: node ${id} replays at least the entries ${start.index + 1} to ${lastIndex}`);
+    }
+    cluster.keepsLog = false;
+    await Promise.all(ids.map((id) => cluster.start(id, 'current')));
+    const [oldIds = [], newIds = []] = [writes.old, writes.new].map((all) =>
+      throwing(all).filter((id) => id >= start.writeId),
+    );
+    assert.ok(oldIds.length > 0 && newIds.length > 0, 'the log lacks commands that threw');
+    // This includes the writes during the activation, which may have either result.
+    const keptIn = ({ kept }: Audit): unknown => notFound(throwing(writes.all), kept ?? []);
+    for (const audit of [...audits, ...(await this.#audit()).audits]) {
+      assert.deepEqual(keptIn(audit), keptIn(audits[0] ?? {}), 'the nodes or their replays have different results');
+    }
+    for (const id of PRODUCTS_WITH_COMMANDS.includes(this.#product) ? ids : []) {
+      const { thrown = [] } = await cluster.member(id).call<Audit>('audit');
+      assert.deepEqual(notFound([...oldIds, ...newIds], thrown), [], `node ${id} has not replayed commands that threw`);
+      console.log(
+        `${this.#product}: node ${id} replayed ${oldIds.length} old and ${newIds.length} new commands that threw`,
+      );
+    }
+  }
+
+  /** Repeats the keyed writes so far, waits for their timers and effects, and checks the replica of each node. */
+  async #audit(): Promise<{ writes: Acknowledged; audits: readonly Audit[] }> {
+    const cluster = this.#cluster;
+    const product = this.#product;
+    const all = [...cluster.results.keys()];
+    const writes = { all, old: this.#oldIds ?? all, new: all.filter((id) => id >= this.#firstNewId) };
+    const keyCount = PRODUCTS_WITH_KEYS.includes(product) ? await cluster.repeatKeyed() : 0;
+    const audits: Audit[] = [];
+    for (const [id, member] of cluster.serving) {
+      await retry(async () => {
+        const audit = await member.call<Audit>('audit');
+        checkAudit(`node ${id}`, audit, writes, PRODUCTS_IN_MEMORY.includes(product));
+        audits.push(audit);
+      });
+    }
+    const counts = [`${keyCount} keys repeated`];
+    if (product !== 'sqlite') {
+      counts.push(`${withTimer(all).length} timers or leases`);
+    }
+    if (PRODUCTS_WITH_COMMANDS.includes(product)) {
+      const attempts = readFileSync(cluster.effectsFile, 'utf8').trim().split('\n');
+      counts.push(`${checkEffects(attempts, all)} effects repeated`);
+      counts.push(`${throwing(writes.old).length} old and ${throwing(writes.new).length} new commands that threw`);
+    }
+    console.log(`${product}: ${counts.join(', ')}`);
+    return { writes, audits };
   }
 
   /** Runs a step, and checks the states. Only a step that kills or corrupts a node may make writes fail. */
-  async #step(name: string, run: () => Promise<unknown>, mayFailWrites = false): Promise<void> {
+  async #step<Result>(name: string, run: () => Promise<Result>, mayFailWrites = false): Promise<Result> {
     const startMs = performance.now();
-    await run().catch((cause) => Promise.reject(new Error(`the step "${name}" failed`, { cause })));
+    const result = await run().catch((cause) => Promise.reject(new Error(`the step "${name}" failed`, { cause })));
     await this.#cluster.check();
     await this.#checkLocks();
     const { acknowledged, failed, gapMs } = this.#cluster.takeTally();
@@ -146,6 +266,7 @@ class Upgrade {
       const output = member.stdout.slice(this.#excused.get(member)) + member.stderr;
       assert.equal(ALARM.exec(output)?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
+    return result;
   }
 
   /** The process of the clients exits if it loses a lock, so it remains to check that they still take turns. */
@@ -194,7 +315,7 @@ class Upgrade {
       await cluster.start(victim, other);
     };
     await this.#step(`kill -9 the ${other} leader`, kill, true);
-    const step = (name: string, run: () => Promise<unknown>, mayFailWrites = false): Promise<void> =>
+    const step = (name: string, run: () => Promise<unknown>, mayFailWrites = false): Promise<unknown> =>
       this.#step(`${name} (${leader} leader)`, run, mayFailWrites);
     await step('large write on an old node', () => cluster.member(3).call('writeLarge'));
     await step('large write on a new node', () => cluster.member(1).call('writeLarge'));
@@ -202,7 +323,7 @@ class Upgrade {
     const id = this.#lastId;
     await step('divergence and removal of that node', () => this.#diverge(id, other), true);
     assert.equal((await cluster.member(victim).status()).isLeader, false, `the ${other} release has taken over`);
-    if (PRODUCTS_WITH_QUERIES.includes(this.#product)) {
+    if (PRODUCTS_WITH_COMMANDS.includes(this.#product)) {
       for (const watched of [1, 3]) {
         assert.ok(Array.isArray(await cluster.member(1).call('watch', cluster.addressOf(watched))));
       }
@@ -210,9 +331,9 @@ class Upgrade {
   }
 
   /** Node 3 stays on the previous release, which keeps the cluster version from rising. */
-  async #roll(release: Release): Promise<void> {
+  async #rollBack(): Promise<void> {
     for (const id of [1, 2]) {
-      await this.#cluster.replace(id, release);
+      await this.#cluster.replace(id, 'previous');
     }
   }
 
@@ -252,7 +373,7 @@ class Upgrade {
     const id = this.#lastId;
     // Like etcd, zlayer-etcd refuses a new member until the others have been connected for five seconds.
     await retry(() => cluster.member(2).call('announce', cluster.addressOf(id)));
-    await cluster.start(id, release);
+    await cluster.start(id, release, release === 'current' && this.#oldIds === null ? PLAIN_TOKEN : {});
     return id;
   }
 
@@ -319,7 +440,9 @@ class Upgrade {
     return async (release, expected) => {
       this.#lastId += 1;
       const address = cluster.addressOf(this.#lastId);
-      const member = cluster.launch(this.#lastId, release, { id: 1, peers: [address], join: false, restoreFrom });
+      // The timers of a backup fire again, and their effects get new keys.
+      const settings = { id: 1, peers: [address], join: false, restoreFrom, effectsFile: `${restoreFrom}-effects` };
+      const member = cluster.launch(this.#lastId, release, settings);
       if (expected?.isRefused === true) {
         return await expectRefusal(member);
       }
