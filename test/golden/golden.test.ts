@@ -6,7 +6,7 @@ import { CHECKSUMMED_FORMATS } from '../../packages/consensus/src/codec/checksum
 import { dataPath, expectedPath, GOLDEN_STORES } from './golden-stores.ts';
 import { copyOf, NEWEST_RELEASE, newDirectory, RELEASES } from './releases.ts';
 
-const BYTES_MAX = 300_000;
+const BYTES_MAX = 400_000;
 
 function readJson(path: string): unknown {
   return JSON.parse(readFileSync(path, 'utf8'));

@@ -1,9 +1,11 @@
 /** The recorded data of each release. `record.ts` describes its layout. */
-import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { extractSync } from 'tar';
+import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { watchVersions } from '../../packages/consensus/test/support/previous-release.ts';
 
 export const RELEASE_NAME: RegExp = /^\d+\.\d+\.\d+$/;
 
@@ -35,9 +37,19 @@ export function copyOf(t: TestContext, path: string): string {
   return directory;
 }
 
+/** Omits locks and preallocated segments, which a node recreates. */
+export function copyData(from: string, to: string): void {
+  cpSync(from, to, { recursive: true, filter: (path) => !/^(lock\.|spare$)/.test(basename(path)) });
+}
+
 /** Extracts an archive, such as `sqlite.data`, into a temporary directory. */
 export function unpack(t: TestContext, release: string, archive: string): string {
-  const cwd = newDirectory(t);
+  return extract(release, archive, newDirectory(t));
+}
+
+/** Extracts an archive into `cwd`, and returns that. */
+export function extract(release: string, archive: string, cwd: string): string {
+  mkdirSync(cwd, { recursive: true });
   // Log segments consist mostly of zeros.
   extractSync({
     file: join(release, `${archive}.tar.gz`),
@@ -46,4 +58,20 @@ export function unpack(t: TestContext, release: string, archive: string): string
     maxDecompressionRatio: Number.POSITIVE_INFINITY,
   });
   return cwd;
+}
+
+/** Returns the cluster version that a data directory records. */
+export function formatOf(directory: string): unknown {
+  return JSON.parse(readFileSync(join(directory, 'begun.json'), 'utf8')).format;
+}
+
+/** Returns the cluster version of each command that is applied from now on, by its input. */
+export function watchCommands(t: TestContext): ReadonlyMap<unknown, number> {
+  const versions = new Map<unknown, number>();
+  const { apply } = MemStateMachine.prototype;
+  t.mock.method(MemStateMachine.prototype, 'apply', function (this: unknown, commands: Parameters<typeof apply>[0]) {
+    const watched = watchVersions(commands, (request, version) => void versions.set(Object(request).input, version));
+    return apply.call(this, watched);
+  });
+  return versions;
 }

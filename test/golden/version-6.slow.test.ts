@@ -5,12 +5,10 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { startNode } from 'zlayer-consensus';
 import { inspectStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
-import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { GroupClient, startHost } from 'zlayer-groups';
-import { watchVersions } from '../../packages/consensus/test/support/previous-release.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
-import { type Settings, singleNode } from './products.ts';
-import { unpack } from './releases.ts';
+import { singleNode } from './products.ts';
+import { formatOf, unpack, watchCommands } from './releases.ts';
 import { itemsApp } from './version-6-app.ts';
 
 /** At version 6, a command that throws keeps its change. */
@@ -24,12 +22,7 @@ interface Items {
 async function prepare(t: TestContext, product: 'node' | 'host', source: string) {
   const root = join(unpack(t, join(import.meta.dirname, '0.9.0'), 'version-6'), product);
   const [address = ''] = await freeAddresses(1);
-  const versions = new Map<unknown, number>();
-  const { apply } = MemStateMachine.prototype;
-  t.mock.method(MemStateMachine.prototype, 'apply', function (this: unknown, commands: Parameters<typeof apply>[0]) {
-    const watched = watchVersions(commands, (request, version) => void versions.set(Object(request).input, version));
-    return apply.call(this, watched);
-  });
+  const versions = watchCommands(t);
   /** Checks the recorded items, and adds one. */
   const check = async ({ commands, queries }: Items, recorded = RECORDED): Promise<void> => {
     await commands.add('c');
@@ -41,10 +34,6 @@ async function prepare(t: TestContext, product: 'node' | 'host', source: string)
   return { settings: singleNode(join(root, source), address), backup: join(root, 'backup'), check };
 }
 
-function formatOf({ directory }: Settings): unknown {
-  return JSON.parse(readFileSync(join(directory, 'begun.json'), 'utf8')).format;
-}
-
 for (const source of ['killed', 'stopped', 'restored', 'recovered']) {
   test(`a ${source} node`, async (t) => {
     const { settings, backup, check } = await prepare(t, 'node', source === 'recovered' ? 'killed' : source);
@@ -52,14 +41,14 @@ for (const source of ['killed', 'stopped', 'restored', 'recovered']) {
     if (source === 'restored') {
       await restoreBackup({ file: backup, directory, nodeId: 1, address });
     } else {
-      assert.equal(formatOf(settings), 6);
+      assert.equal(formatOf(settings.directory), 6);
     }
     if (source === 'recovered') {
       await recoverQuorum({ directory, nodeId: 1, address });
     }
     const node = await startNode({ ...settings, app: itemsApp });
     await check(node).finally(() => node.shutdown());
-    assert.equal(formatOf(settings), 7);
+    assert.equal(formatOf(settings.directory), 7);
   });
 }
 
@@ -86,6 +75,6 @@ for (const source of ['killed', 'stopped', 'restored']) {
     } finally {
       await host.shutdown();
     }
-    assert.equal(formatOf(settings), 7);
+    assert.equal(formatOf(settings.directory), 7);
   });
 }
