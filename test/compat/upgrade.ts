@@ -97,7 +97,7 @@ class Upgrade {
   #oldIds: readonly number[] | null = null;
   /** The first write that began after all nodes had the new version. */
   #firstNewId = Number.POSITIVE_INFINITY;
-  /** Clients of the previous release that hold locks throughout; only with `zlayer-coordination`. */
+  /** Clients of the previous release that hold locks while a majority runs; only with `zlayer-coordination`. */
   #lockHolders: Member | null = null;
 
   constructor(t: TestContext, product: string, cluster: Cluster) {
@@ -110,7 +110,7 @@ class Upgrade {
     const cluster = this.#cluster;
     await this.#step('start', () => cluster.form().then(() => retry(() => cluster.member(1).call('writeLarge'))), true);
     await this.#useClient('previous');
-    this.#lockHolders = this.#product === 'coordination' ? await cluster.holdLocks() : null;
+    await this.#holdLocks();
     const restoreOld = await this.#backUp('before');
     // SQLite fences no node: it repairs a file that differs.
     await (this.#product === 'sqlite'
@@ -134,11 +134,7 @@ class Upgrade {
     await this.#step('kill -9 and upgrade node 2', () => this.#upgrade(2, 'SIGKILL'), true);
     assert.doesNotMatch(cluster.output, ACTIVATION);
     await this.#finish();
-    if (this.#lockHolders !== null) {
-      console.log(
-        `${this.#product}: no lock was lost, and one changed holder ${await this.#lockHolders.call('release')} times`,
-      );
-    }
+    await this.#releaseLocks();
     const { acknowledged, failed, gapMs } = this.#total;
     console.log(
       `${this.#product}, in all: ${acknowledged} acknowledged, ${failed} failed, longest gap ${Math.round(gapMs)} ms`,
@@ -149,7 +145,10 @@ class Upgrade {
   async #finish(): Promise<void> {
     const start = await this.#step('upgrade node 3', () => this.#upgradeLast());
     await this.#useNewGroup('use the new group after the upgrade', 3);
+    // The outage can outlast the deadline of a call for a lock.
+    await this.#releaseLocks();
     await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
+    await this.#holdLocks();
     await this.#step('upgrade the client', () => this.#useClient('current'));
     await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
@@ -267,6 +266,19 @@ class Upgrade {
       assert.equal(ALARM.exec(output)?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
     return result;
+  }
+
+  async #holdLocks(): Promise<void> {
+    this.#lockHolders = this.#product === 'coordination' ? await this.#cluster.holdLocks() : null;
+  }
+
+  async #releaseLocks(): Promise<void> {
+    if (this.#lockHolders !== null) {
+      const turns = await this.#lockHolders.call('release');
+      console.log(`${this.#product}: no lock was lost, and one changed holder ${turns} times`);
+      await this.#lockHolders.kill();
+      this.#lockHolders = null;
+    }
   }
 
   /** The process of the clients exits if it loses a lock, so it remains to check that they still take turns. */
