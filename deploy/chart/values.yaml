@@ -9,7 +9,7 @@ fullnameOverride: ""
 
 # Required. `sqlite` or `etcd` with the image of deploy/Dockerfile; `application` or `groups` with your own.
 product: ""
-# Required, such as registry.example.com/zlayer:0.9.0.
+# Required, such as registry.example.com/zlayer:v1.
 image: ""
 imagePullSecrets: []
 # Replaces the command of the product or the image.
