@@ -70,6 +70,13 @@ test('long arrays, long strings and deep values have the fingerprints that relea
   assertUnchanged(nested(1000));
 });
 
+test('an instance of a class without methods has the fingerprint of its properties', () => {
+  class Parameters {
+    readonly id = 7;
+  }
+  assert.equal(fingerprintOf(new Parameters()), fingerprintOf({ id: 7 }));
+});
+
 test('an input that is nested without end has no fingerprint', () => {
   const endless = (): object => Object.defineProperty({}, 'next', { get: endless });
   assert.equal(fingerprintOf(endless()), null);

@@ -18,6 +18,7 @@ const PRELUDES = [
   "s.a = 'it\\'s' + '\\\\';",
   's.a = /["\'`/]\\/*/.test(input);',
   's.a = s.b / 2; s.c = (s.b) / 2; s.d = s[0] / 2; s.e = s.f++ / 2; s.g = s.return / 2;',
+  's.a = s?.return / 2;',
   's.a = s.if(1) / 2;',
   "if (s.a) /'/.test(input);",
   "if (s.a) { return /'/; } /`/.test(input);",

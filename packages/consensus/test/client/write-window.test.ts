@@ -67,6 +67,19 @@ describe('the window', () => {
     assert.ok(fill().length <= 3);
   });
 
+  test('does not regain its size from slow responses while it has room', async () => {
+    const { clock, fill, leave } = create();
+    await leave(fill(), 'silence');
+    await leave(fill(), 'response');
+    for (let round = 0; round < 10; round += 1) {
+      const slots = fill();
+      await leave(slots.splice(1));
+      clock.spend(300);
+      await leave(slots, 'response');
+    }
+    assert.equal(fill().length, 2);
+  });
+
   test('admits the oldest write first, but the newest once one has waited for long', async () => {
     const { clock, fill, wait, leave, admitted } = create();
     const slots = fill();

@@ -6,6 +6,7 @@ import { temporaryDirectory } from '../../../../test/support/temporary-directory
 import { until } from '../../../../test/support/until.ts';
 import { UnauthenticatedError } from '../../src/base/errors.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
+import { sendNotice } from '../../src/cluster/cluster-notice.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { msgpackCodec } from '../../src/data/msgpack-codec.ts';
 import { createNode, startNode } from '../../src/index.ts';
@@ -13,6 +14,7 @@ import { handleOf } from '../../src/node/handles/node-handle.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, SILENT } from '../support/cluster.ts';
+import { override } from '../support/override.ts';
 import { backUp, compact, type KvNode, type Put, Workspace, write } from './durable-cluster.ts';
 
 const PEERS = [1, 2, 3].map(addressOf);
@@ -128,6 +130,21 @@ describe('a restore on several nodes', () => {
     const writes = nodes.map((node) => node.propose(PUT).then(Boolean, ({ code }) => code));
     assert.deepEqual(await Promise.all(starts), [false, 'IDENTITY', 'IDENTITY']);
     assert.deepEqual(await Promise.all(writes), [true, 'FATAL', 'FATAL']);
+  });
+
+  test('does not count another recovered node, which keeps its store, as a member of the old cluster', async (t) => {
+    const site = await Site.prepare(t);
+    await site.stop(1, 2, 3);
+    for (const nodeId of [2, 3]) {
+      await recoverQuorum({ directory: site.workspace.directory(nodeId), nodeId });
+    }
+    const [old, node, other] = await Promise.all([site.open(1), site.open(2), site.open(3)]);
+    other.raft.runtime.restoreCheck.expectPeers();
+    // Node 3 responds before node 1, and has stopped by the next probe.
+    const responses = [other, old].map(({ raft }) => raft.runtime.inbound.handshakeResponse());
+    t.mock.method(node.raft.runtime.network, 'handshake', async () => responses.shift() ?? assert.fail('it is down'));
+    await node.bootstrapIfNeeded({ peers: PEERS.toReversed() });
+    await node.propose(PUT);
   });
 
   test('never stops a node that has a write, also after a restart and a compaction', async (t) => {
@@ -293,6 +310,19 @@ describe('a restore on one member of a healthy cluster', () => {
     await until(() => isSuperseded(site.node(2)));
   });
 
+  test('does not pause again when a node of that minority reconnects', async (t) => {
+    const site = await Site.prepare(t);
+    await site.stop(1, 2, 3);
+    await site.restore(3);
+    const { inbound, restoreCheck } = (await site.start(3)).raft.runtime;
+    const connections = t.mock.method(restoreCheck, 'onPredecessorConnected');
+    await site.open(2);
+    await until(() => connections.mock.callCount() > 0 && !restoreCheck.isChecking);
+    const [envelope] = connections.mock.calls[0]?.arguments ?? assert.fail();
+    assert.throws(() => inbound.admit(envelope), { reason: 'cluster' });
+    assert.equal(restoreCheck.isChecking, false);
+  });
+
   test('under another cluster name stops neither, even at the address of a member', async (t) => {
     const site = await Site.prepare(t);
     await site.stop(3);
@@ -355,6 +385,17 @@ describe('a superseded cluster', () => {
     }
   });
 
+  test('names all members that the newer cluster has taken, even without a leader', async (t) => {
+    const site = await Site.prepare(t);
+    await site.stop(1, 2, 3);
+    await recoverQuorum({ directory: site.workspace.directory(3), nodeId: 3 });
+    await site.addAsNew(await site.start(3), 2);
+    const old = await site.open(1);
+    await until(() => [2, 3].every((id) => old.raft.runtime.peers.lastSendError(id)));
+    const reason = old.health().reasons.find(({ code }) => code === 'SUPERSEDED');
+    assert.match(reason?.message ?? '', /remove nodes 2, 3 from this one/);
+  });
+
   test('can be recovered itself', async (t) => {
     const site = await Site.prepare(t);
     await site.supersede();
@@ -398,6 +439,25 @@ describe('a superseded cluster', () => {
     await until(() => !old.some(isSuperseded));
     await site.node(3).propose(PUT);
   });
+});
+
+test('a notice closes its connection, because its sender repeats it', async (t) => {
+  const { node } = await (await Workspace.prepare(t)).single(1);
+  const { env, network } = node.raft.runtime;
+  const connect = network.connect.bind(network);
+  let openCount = 0;
+  t.mock.method(network, 'connect', (...args: Parameters<typeof connect>) => {
+    const connection = connect(...args);
+    openCount += 1;
+    return override(connection, {
+      close() {
+        openCount -= 1;
+        connection.close();
+      },
+    });
+  });
+  await sendNotice(env, network, { nodeId: 2, addr: addressOf(2) });
+  assert.equal(openCount, 0);
 });
 
 test('a restore and a recovery refuse a clock that is over a minute earlier than the data', async (t) => {
