@@ -48,6 +48,7 @@ describe('query', () => {
     for (const [json, message] of [
       ['ada', /the input is not JSON .*'"ada"' for a string/],
       ['{"$Date":"2026-02-30T00:00:00.000Z"}', /\$Date in the input must be a time/],
+      ['{"$Date":null}', /\$Date in the input must be a time/],
       ['{"$Buffer":"0g"}', /\$Buffer in the input must be a string of bytes in hex/],
       ['{"$Map":[1]}', /\$Map in the input must be an array of \[key, value\] pairs/],
     ] as const) {

@@ -19,8 +19,8 @@ function withAbsent(given: Partial<HostStatus>): string {
   return verdictOf({ health: 'degraded', hosts: [host] });
 }
 
-test('the title calm the groups that have the most serious problem', () => {
-  assert.match(verdictOf({}), /^good Groups: healthy/);
+test('the title counts the groups that have the most serious problem', () => {
+  assert.match(verdictOf({}), /^good Groups: healthy\. Every host responds\.$/);
   assert.match(verdictOf({ stuckCount: 2 }), /^risk Groups: 2 stuck/);
   assert.match(verdictOf({ health: 'degraded', underReplicatedCount: 292 }), /^risk Groups: 292 under-replicated/);
   assert.match(verdictOf({ health: 'unavailable', unavailableCount: 1, stuckCount: 2 }), /^bad Groups: 1 unavailable/);

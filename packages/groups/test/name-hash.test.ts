@@ -9,6 +9,7 @@ import { nameHashOf } from '../src/catalogue/names.ts';
 import { restoreGroups } from '../src/client/restore-groups.ts';
 import { groupClusterId, nameHashIn } from '../src/log/name-hash.ts';
 import { REPLICA_PROGRESS } from '../src/replicas/progress.ts';
+import { Replicas } from '../src/replicas/replicas.ts';
 import { REPLICA_POSITIONS } from '../src/upkeep/repair.ts';
 import { list } from './support/kinds.ts';
 import { besideOldHosts } from './support/old-hosts.ts';
@@ -79,6 +80,11 @@ test('nothing has a hash before version 7, and then replicas adopt it without wa
   assert.deepEqual(stored(), [undefined, undefined, undefined]);
   assert.deepEqual(new Set(toSend.mock.calls.map(({ result }) => result)), new Set([undefined]));
   assert.ok(propose.mock.calls.every((call) => !('nameHash' in call.arguments[0])));
+  await stopAll(hosts);
+  await startAll(hosts, hosts.ids);
+  await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.isRegistered), 'the registrations');
+  await hosts.advance(5000);
+  assert.deepEqual(stored(), [undefined, undefined, undefined]);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
 
   old.clear();
@@ -183,6 +189,18 @@ test('a replica from a history at version 6 does not adopt the hash of a group t
   await hosts.until(() => hosts.host(3).parts.log.summary(id)?.nameHash === hashOf(key), 'a replica of the group');
   assert.ok((await savedReplicas(hosts, 3)).has(id));
   assert.deepEqual(await hosts.run(hosts.host(3).group('list', key).query(null)), [key]);
+});
+
+test('a foreign replica is checked again when its turn comes, so its replacement is not set aside', async (t) => {
+  const { hosts, id, bob, revert } = await withTwoHistories();
+  const setAside = t.mock.method(Replicas.prototype, 'setAside');
+  revert?.();
+  await startAll(hosts, [3]);
+  const { log, replicas } = hosts.host(3).parts;
+  await hosts.until(() => log.summary(id)?.nameHash === hashOf(bob), 'the new replica');
+  const [, isDue] = setAside.mock.calls.find((call) => call.arguments[0] === id)?.arguments ?? assert.fail();
+  await hosts.run(replicas.setAside(id, isDue));
+  assert.equal(log.summary(id)?.nameHash, hashOf(bob));
 });
 
 for (const version of [6, 7]) {
