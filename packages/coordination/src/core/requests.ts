@@ -183,8 +183,7 @@ export interface RenewRequest {
 
 /**
  * Records the time that leases have left, so that a later leader does not restart their whole TTL (etcd:
- * `LeaseCheckpoint`). Only the leader proposes it, from cluster version 3 on. A renewal through the log clears the
- * recorded time.
+ * `LeaseCheckpoint`). Only the leader proposes it. A renewal through the log clears the recorded time.
  */
 export interface CheckpointRequest {
   readonly type: 'checkpoint';

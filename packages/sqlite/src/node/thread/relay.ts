@@ -10,11 +10,7 @@ import { checkRole } from 'zlayer-consensus/toolkit';
 import { LIMIT_MAX_MS } from '../../replica/write-token.ts';
 import type { Call } from './thread-rpc.ts';
 
-/**
- * The name of the peer method that relays a request. A node whose release lacks this method never receives such a
- * request. Requests are relayed only to a node that has put its ID into a client's stream token (remote/batons.ts),
- * which those releases do not do.
- */
+/** The peer method that relays a request to the node whose ID is in a client's stream token (remote/batons.ts). */
 export const RELAY_METHOD = 'sqliteRelay1';
 
 /** The call from the consensus thread to the remote SQL server. Its result is null if there is no server. */
