@@ -147,6 +147,10 @@ test('the other commands and openDatabase refuse a mistyped path, unless it exis
   assert.match(await run('sql', '127.0.0.1:1,', 'SELECT 1'), /the list of URLs has an empty item/);
 });
 
+test('a store that the shell has read from a file in UTF-16 does not become a local directory', async () => {
+  assert.match(await run('history', '\ufffd\ufffds3://backups/shop'), /is invalid.* UTF-16.*exit 64/s);
+});
+
 test('a time is accepted as programs print it, but only with its zone', () => {
   for (const [text, expected] of [
     ['2026-03-01T09:30:00.123999+00:00', '09:30:00.123'],

@@ -5,6 +5,7 @@ const MISTAKES: readonly (readonly [pattern: RegExp, problem: string])[] = [
   [/^$/, 'is empty'],
   [/^['"]/, 'begins with a quote, which only a shell removes: remove the quotes'],
   [/^~/, 'begins with ~, which only a shell expands: write the whole path'],
+  [/^\ufffd/, 'begins with U+FFFD, as text from a file in UTF-16 does: save that file as UTF-8'],
   [/^s3:/i, 'would be a local path: only the store of a backup can be in S3, written as s3://BUCKET/PREFIX'],
   [/^[a-z][a-z\d+.-]+:/i, 'begins like a URL: remove the scheme, or begin the path with ./'],
 ];
