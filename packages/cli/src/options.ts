@@ -30,6 +30,14 @@ export function parseNewPath(value: string): string {
   return value;
 }
 
+/** Parses a name that the command records, such as in a certificate. */
+export function parseNewName(value: string): string {
+  if (value !== value.trim()) {
+    throw new InvalidArgumentError('It must not begin or end with white space.');
+  }
+  return parseText(value);
+}
+
 export function parseAddress(value: string): string {
   if (/\s/.test(value)) {
     throw new InvalidArgumentError('It must not contain white space.');

@@ -59,3 +59,17 @@ test('no command creates a path with stray white space', async (t) => {
   }
   assert.deepEqual(readdirSync(directory), []);
 });
+
+test('no command records a cluster name with white space around it', async (t) => {
+  const directory = temporaryDirectory(t);
+  for (const args of [
+    ['certificates', '--node', '1=a'],
+    ['restore', join(directory, 'backup'), '--id', '1', '--address', '127.0.0.1:1'],
+  ]) {
+    for (const name of ['shop\r', ' shop', '\ufeffshop']) {
+      const { errors } = await runCommand([...args, '--to', directory, '--cluster-name', name]);
+      assert.match(errors, /--cluster-name.*must not begin or end with white space/s);
+    }
+  }
+  assert.deepEqual(readdirSync(directory), []);
+});

@@ -8,7 +8,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
 import { readPemFile } from 'zlayer-consensus/toolkit';
 import type { Context } from '../context.ts';
-import { parseList, parseNewPath, parsePositive, parseText, UsageError } from '../options.ts';
+import { parseList, parseNewName, parseNewPath, parsePositive, UsageError } from '../options.ts';
 
 interface CertificatesOptions {
   readonly to: string;
@@ -47,7 +47,7 @@ export function addCertificatesCommand(program: Command, context: Context): void
     .requiredOption('--to <directory>', 'the directory for the files; an authority in it is reused', parseNewPath)
     .option('--node <id=hosts>', 'a node and its host names or IP addresses, separated by commas; repeatable', addNode)
     .option('--client <name>', 'a client, with the name to use in credentials; repeatable', addClient)
-    .option('--cluster-name <name>', "the nodes' clusterName", parseText, DEFAULT_CONFIG.clusterName)
+    .option('--cluster-name <name>', "the nodes' clusterName", parseNewName, DEFAULT_CONFIG.clusterName)
     .option('--days <days>', 'how long the certificates are valid', parsePositive, 365)
     .action((options: CertificatesOptions) => createCertificates(context, options));
 }
