@@ -258,9 +258,9 @@ export async function checkOldNode(project: Project): Promise<void> {
   const sentence = (name: string, needed: string, version: string): string =>
     `Error: ${name} needs Node.js ${needed} or newer, but this is Node.js ${version}`;
   for (const name of [library.name, `${library.name}/client`, 'zlayer-coordination']) {
-    assert.equal(await importOn('18', name), sentence(library.name, '22.18', '18'));
-    assert.equal(await importOn('20', name), sentence(library.name, '22.18', '20'));
+    assert.equal(await importOn('18', name), sentence(library.name, '26', '18'));
+    assert.equal(await importOn('20', name), sentence(library.name, '26', '20'));
   }
-  assert.equal(await importOn('20', 'zlayer-consensus-testing'), sentence(library.name, '22.18', '20'));
-  assert.equal(await importOn('20', 'zlayer-sqlite'), sentence('zlayer-sqlite', '22.18', '20'));
+  assert.equal(await importOn('20', 'zlayer-consensus-testing'), sentence(library.name, '26', '20'));
+  assert.equal(await importOn('20', 'zlayer-sqlite'), sentence('zlayer-sqlite', '26', '20'));
 }

@@ -54,10 +54,10 @@ describe('the packages', () => {
 });
 
 describe('package.json', () => {
-  test('supports Node.js 22, uses its type definitions, and pins Node.js 24 for development', () => {
-    assert.equal(manifest.engines.node, '>=22.18');
-    assert.match(manifest.devDependencies['@types/node'], /^22\.\d+\.\d+$/);
-    assert.match(manifest.devDependencies.node, /^24\.\d+\.\d+$/);
+  test('requires Node.js 26, uses its type definitions, and pins it for development', () => {
+    assert.equal(manifest.engines.node, '>=26');
+    assert.match(manifest.devDependencies['@types/node'], /^26\.\d+\.\d+$/);
+    assert.match(manifest.devDependencies.node, /^26\.\d+\.\d+$/);
   });
 
   // With `exports`, the name would resolve to the root instead of the workspace. See `git-install.ts`.

@@ -1,7 +1,7 @@
 /**
  * Preloaded into test processes. `node:test` attaches an async hook to every promise, to blame a stray error on the test
  * that caused it, which makes promise-heavy tests much slower. Without it, such an error still fails the file, but may
- * not name its test; `npm test -- --track-promises FILE` does. Node.js 22 ignores the option.
+ * not name its test; `npm test -- --track-promises FILE` does.
  */
 import hooks, { type HookCallbacks } from 'node:async_hooks';
 

@@ -26,7 +26,7 @@ async function run(...args: readonly string[]): Promise<Run> {
 }
 
 function runInOtherProcess(...args: readonly string[]): Promise<Run> {
-  const options = ['--conditions=zlayer-source', '--disable-warning=ExperimentalWarning', PROGRAM, ...args];
+  const options = ['--conditions=zlayer-source', PROGRAM, ...args];
   return new Promise((resolve) => {
     const child = execFile(process.execPath, options, (_, stdout) =>
       resolve({ code: child.exitCode ?? -1, lines: stdout.trimEnd().split('\n') }),

@@ -224,11 +224,10 @@ describe('the WAL', () => {
 });
 
 describe('checkPlatform', () => {
-  const here = { system: 'linux', nodeVersion: '22.18.0', endianness: 'LE' } as const;
+  const here = { system: 'linux', endianness: 'LE' } as const;
 
-  test('accepts Linux with Node.js 22.18 or newer, and warns on macOS', () => {
+  test('accepts Linux, and warns on macOS', () => {
     assert.equal(checkPlatform(here), null);
-    assert.equal(checkPlatform({ ...here, nodeVersion: '24.0.1' }), null);
     assert.match(checkPlatform({ ...here, system: 'darwin' }) ?? '', /tested on Linux only/);
   });
 
@@ -236,7 +235,6 @@ describe('checkPlatform', () => {
     const assertRejected = (change: object, message: RegExp): void =>
       assert.throws(() => checkPlatform({ ...here, ...change }), { code: 'UNSUPPORTED', message });
     assertRejected({ system: 'win32' }, /use a container, or WSL/);
-    assertRejected({ nodeVersion: '22.17.1' }, /22.18 or newer/);
     assertRejected({ endianness: 'BE' }, /little-endian/);
   });
 });

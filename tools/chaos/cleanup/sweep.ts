@@ -135,7 +135,7 @@ function entriesOf(folder: string): readonly string[] {
 }
 
 const SWEEP_PROCESS = fileURLToPath(new URL('./sweep-process.ts', import.meta.url));
-const FLAGS = ['--disable-warning=ExperimentalWarning', SWEEP_PROCESS];
+const FLAGS = [SWEEP_PROCESS];
 
 /** Starts a watcher that sweeps the run if this process is killed. It has its own process group, and no run ID. */
 export function startWatcher(runId: RunId): void {

@@ -22,7 +22,7 @@ const PRELOAD = `setTimeout(require('node:module').flushCompileCache, 3000).unre
 export const IMAGE_VARIABLES: readonly string[] = [
   'PATH=/opt/node:/usr/bin',
   'NODE_COMPILE_CACHE=/opt/cache',
-  'NODE_OPTIONS=--disable-warning=ExperimentalWarning --require=/opt/image/preload.cjs',
+  'NODE_OPTIONS=--require=/opt/image/preload.cjs',
 ];
 
 export function buildImage(directory: string): void {

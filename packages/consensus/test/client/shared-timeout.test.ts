@@ -31,7 +31,7 @@ test('aborts only the calls that have the aborted signal', async (t) => {
   assert.deepEqual(await run(Promise.all(outcomes)), [1, 'aborted', 'aborted', 1]);
 });
 
-test('adds few listeners to a shared signal, because Node.js 22 warns about more than ten', async (t) => {
+test('adds few listeners to a shared signal', async (t) => {
   const { client, time, run } = await startVirtualCluster(t);
   await run(client.query(null));
   const { mock } = t.mock.method(EventTarget.prototype, 'addEventListener');

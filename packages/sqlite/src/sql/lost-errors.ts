@@ -1,7 +1,7 @@
 /**
  * Recovers the errors that `node:sqlite` loses. If a statement fails while an aggregate of the application is in progress,
  * SQLite calls the aggregate's `result` to clean up. That call discards the pending JavaScript exception, and the method
- * that ran the statement returns `undefined`. Node.js 26 throws an error without a message instead.
+ * that ran the statement returns `undefined`, or throws an error without a message.
  */
 
 import { hasResultCode } from './result-codes.ts';

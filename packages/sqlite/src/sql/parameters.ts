@@ -2,7 +2,7 @@
 
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { QUOTED } from './check-statement.ts';
-import { checkValue, type Sql, type SqlValue, toBindable } from './sql.ts';
+import { checkValue, type Sql, type SqlValue } from './sql.ts';
 
 /**
  * The parameters of a statement, in SQLite's numbering: https://sqlite.org/lang_expr.html#parameters. Each element is
@@ -68,8 +68,7 @@ export function keyOf(name: string, named: NonNullable<Sql['named']>): string {
  * @throws RangeError if a value is missing, or there are too many positional values
  */
 export function toArguments(placeholders: Placeholders, query: Sql): readonly SqlValue[] {
-  const { text, named = {} } = query;
-  const values = query.values.map(toBindable);
+  const { text, values, named = {} } = query;
   if (values.length === placeholders.length && placeholders.every((placeholder) => placeholder === null)) {
     return values;
   }
@@ -83,7 +82,7 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
       throw new RangeError(`Missing named parameter "${key}"`);
     }
     checkValue(named[key], name, text);
-    return [name, toBindable(named[key])];
+    return [name, named[key]];
   });
   const positional: SqlValue[] = [];
   for (const [index, value] of values.entries()) {

@@ -9,17 +9,13 @@ import { hasResultCode } from './result-codes.ts';
 /** SQLite's result code for a damaged file, and also for a schema that it cannot parse. */
 export const SQLITE_CORRUPT = 11;
 
-/**
- * Calls `run` with SQLite's defensive mode turned off. Node.js 24 enables that mode, which blocks the pragmas that
- * modify the schema. Node.js 22 has no such mode.
- */
+/** Calls `run` with SQLite's defensive mode turned off. That mode blocks the pragmas that modify the schema. */
 export function withoutDefenses<T>(database: DatabaseSync, run: () => T): T {
-  const { enableDefensive }: { readonly enableDefensive?: (isEnabled: boolean) => void } = Object(database);
-  enableDefensive?.call(database, false);
+  database.enableDefensive(false);
   try {
     return run();
   } finally {
-    enableDefensive?.call(database, true);
+    database.enableDefensive(true);
   }
 }
 

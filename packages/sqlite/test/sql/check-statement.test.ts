@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
-import { describe, type TestContext, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { ChangeCounters } from '../../src/sql/change-counters.ts';
 import { StatementChecker } from '../../src/sql/check-statement.ts';
 
@@ -31,79 +31,70 @@ const ALLOWED = [
   ],
 ];
 
-function open(t: TestContext, hasAuthorizer: boolean) {
+function open(t: TestContext) {
   const database = new DatabaseSync(':memory:');
   t.after(() => database.close());
   database.exec('CREATE TABLE item (text)');
-  if (!hasAuthorizer) {
-    Object.assign(database, { setAuthorizer: undefined });
-  }
   return { database, checker: new StatementChecker(database) };
 }
 
-const HAS_AUTHORIZER = 'setAuthorizer' in DatabaseSync.prototype;
+test('rejects statements that use the state of the connection, before they take effect', (t) => {
+  const { database, checker } = open(t);
+  for (const text of REJECTED) {
+    assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
+  }
+  assert.equal(database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'], 1);
+});
 
-for (const hasAuthorizer of HAS_AUTHORIZER ? [true, false] : [false]) {
-  describe(hasAuthorizer ? 'with the authorizer' : 'without the authorizer', () => {
-    test('rejects statements that use the state of the connection, before they take effect', (t) => {
-      const { database, checker } = open(t, hasAuthorizer);
-      for (const text of REJECTED) {
-        assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
-      }
-      assert.equal(database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'], 1);
-    });
+test('rejects every change of the internal temporary table', (t) => {
+  const { database, checker } = open(t);
+  new ChangeCounters(database).enableReset();
+  for (const text of [
+    ...['DROP TABLE zlayer_counters', 'DROP TABLE IF EXISTS temp."ZLAYER_counters"'],
+    ...['ALTER TABLE zlayer_counters ADD COLUMN a', "ALTER TABLE 'zlayer_counters' RENAME TO other"],
+    ...['ALTER TABLE zlayer_counters RENAME id TO other', 'CREATE UNIQUE INDEX a ON zlayer_counters (id)'],
+    ...['INSERT INTO zlayer_counters VALUES (1)', 'UPDATE zlayer_counters SET id = ?'],
+    ...['DELETE FROM zlayer_counters', 'WITH a AS (SELECT 1) DELETE FROM [zlayer_counters] WHERE id'],
+    'CREATE TRIGGER a BEFORE INSERT ON zlayer_counters BEGIN SELECT 1; END',
+  ]) {
+    assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
+  }
+  for (const text of ["INSERT INTO item VALUES ('zlayer_counters')", 'ALTER TABLE item RENAME TO other']) {
+    checker.prepare(text, true);
+  }
+});
 
-    test('rejects every change of the internal temporary table', (t) => {
-      const { database, checker } = open(t, hasAuthorizer);
-      new ChangeCounters(database).enableReset();
-      for (const text of [
-        ...['DROP TABLE zlayer_counters', 'DROP TABLE IF EXISTS temp."ZLAYER_counters"'],
-        ...['ALTER TABLE zlayer_counters ADD COLUMN a', "ALTER TABLE 'zlayer_counters' RENAME TO other"],
-        ...['ALTER TABLE zlayer_counters RENAME id TO other', 'CREATE UNIQUE INDEX a ON zlayer_counters (id)'],
-        ...['INSERT INTO zlayer_counters VALUES (1)', 'UPDATE zlayer_counters SET id = ?'],
-        ...['DELETE FROM zlayer_counters', 'WITH a AS (SELECT 1) DELETE FROM [zlayer_counters] WHERE id'],
-        'CREATE TRIGGER a BEFORE INSERT ON zlayer_counters BEGIN SELECT 1; END',
-      ]) {
-        assert.throws(() => checker.prepare(text, true), { name: 'TypeError', message: /can't be used/ }, text);
-      }
-      for (const text of ["INSERT INTO item VALUES ('zlayer_counters')", 'ALTER TABLE item RENAME TO other']) {
-        checker.prepare(text, true);
-      }
-    });
+test('accepts statements that only resemble them', (t) => {
+  const { checker } = open(t);
+  assert.deepEqual(
+    ALLOWED.filter((text) => checker.prepare(text, true).needsTransaction),
+    ALLOWED.slice(0, 3),
+  );
+});
 
-    test('accepts statements that only resemble them', (t) => {
-      const { checker } = open(t, hasAuthorizer);
-      assert.deepEqual(
-        ALLOWED.filter((text) => checker.prepare(text, true).needsTransaction),
-        ALLOWED.slice(0, 3),
-      );
-    });
+test('accepts temporary objects only in a transaction', (t) => {
+  const { checker } = open(t);
+  for (const text of TEMPORARY) {
+    assert.equal(checker.prepare(text, true).needsTransaction, true, text);
+    assert.throws(() => checker.prepare(text, false), /outside a transaction can't be used/, text);
+  }
+});
 
-    test('accepts temporary objects only in a transaction', (t) => {
-      const { checker } = open(t, hasAuthorizer);
-      for (const text of TEMPORARY) {
-        assert.equal(checker.prepare(text, true).needsTransaction, true, text);
-        assert.throws(() => checker.prepare(text, false), /outside a transaction can't be used/, text);
-      }
-    });
+test('rejects savepoints where the caller has no transaction', (t) => {
+  const { checker } = open(t);
+  for (const text of ALLOWED.slice(0, 3)) {
+    assert.throws(() => checker.prepare(text, false), /need a transaction/, text);
+  }
+});
 
-    test('rejects savepoints where the caller has no transaction', (t) => {
-      const { checker } = open(t, hasAuthorizer);
-      for (const text of ALLOWED.slice(0, 3)) {
-        assert.throws(() => checker.prepare(text, false), /need a transaction/, text);
-      }
-    });
-  });
-}
-
-test('the authorizer rejects total_changes() in an existing view', { skip: !HAS_AUTHORIZER }, (t) => {
-  const { database, checker } = open(t, true);
+test('the authorizer rejects total_changes() in an existing view', (t) => {
+  const { database, checker } = open(t);
   database.exec('CREATE VIEW imported AS SELECT total_changes()');
   assert.throws(() => checker.prepare('SELECT * FROM imported', true), /total_changes\(\) can't be used/);
 });
 
 test('checking an ordinary statement does not scan the rest of its script', (t) => {
-  const { checker } = open(t, false);
+  const { checker } = open(t);
   const script = "INSERT INTO item VALUES ('/api/*');".repeat(1000);
   const { mock } = t.mock.method(RegExp.prototype, 'exec');
   checker.prepare(script, false);

@@ -64,9 +64,7 @@ test('leaves other keys immediate', (t) => {
   assert.throws(() => database.exec('INSERT INTO parent VALUES (2, 2)'), { errcode: VIOLATION.errcode });
 });
 
-const skip = !('setAuthorizer' in DatabaseSync.prototype) && 'needs the authorizer of Node.js 24.10';
-
-test('does not make SQLite compile prepared statements again', { skip }, (t) => {
+test('does not make SQLite compile prepared statements again', (t) => {
   const { database, check } = begin(t);
   database.exec('CREATE TABLE positive (value CHECK (value > 0))');
   const statement = database.prepare('INSERT INTO positive VALUES (0)');

@@ -4,8 +4,6 @@
  * implement.
  */
 
-const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-
-if (major < 22 || (major === 22 && minor < 18)) {
-  throw new Error(`zlayer-consensus needs Node.js 22.18 or newer, but this is Node.js ${process.versions.node}`);
+if (Number.parseInt(process.versions.node, 10) < 26) {
+  throw new Error(`zlayer-consensus needs Node.js 26 or newer, but this is Node.js ${process.versions.node}`);
 }

@@ -6,8 +6,7 @@
  * WebSocket server would write a 400 into a peer's stream. The service's upgrades are therefore never emitted.
  *
  * A server without an `upgrade` listener serves upgrade requests as plain requests. Adding our listener must not change
- * that for the application's requests. From Node.js 24.9 on, `shouldUpgradeCallback` keeps them from being upgraded. On
- * earlier versions, they are fed back to the server without the upgrade headers.
+ * that for the application's requests. `shouldUpgradeCallback` keeps them from being upgraded.
  */
 import type { IncomingMessage, Server } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -27,7 +26,7 @@ const SWITCH: unique symbol = Symbol.for('zlayer-consensus.upgrade') as never;
 
 interface SwitchedServer extends Server {
   [SWITCH]?: UpgradeSwitch;
-  /** Available from Node.js 24.9 on. */
+  /** Node.js sets it on every server, but its types declare only the option. */
   shouldUpgradeCallback?: (request: IncomingMessage) => boolean;
 }
 
@@ -46,7 +45,7 @@ export function hasMountedService(server: SwitchedServer): boolean {
 
 /** The server that received a request. Node.js sets it on every socket that an HTTP server accepts. */
 export function serverOf({ socket }: IncomingMessage): Server | null {
-  const { server } = socket as { readonly server?: Partial<Server> };
+  const { server }: { readonly server?: Partial<Server> | null } = Object(socket);
   return typeof server?.on === 'function' && typeof server.listeners === 'function' ? (server as Server) : null;
 }
 
@@ -54,15 +53,8 @@ export function serverOf({ socket }: IncomingMessage): Server | null {
 class UpgradeSwitch {
   readonly #server: SwitchedServer;
   readonly #services = new Set<UpgradeService>();
-  /**
-   * The `upgrade` listener, which is needed because Node.js performs no upgrades without one. It receives the upgrades
-   * that no service has taken. If the server has no other listener, it serves them as plain requests.
-   */
-  readonly #listener: OnUpgrade = (request, socket, head) => {
-    if (this.#isOnlyListener) {
-      this.#serveAsRequest(request, socket, head);
-    }
-  };
+  /** Node.js performs no upgrades without an `upgrade` listener. This one gets only those that other listeners handle. */
+  readonly #listener = (): void => {};
 
   constructor(server: SwitchedServer) {
     this.#server = server;
@@ -78,14 +70,9 @@ class UpgradeSwitch {
       return Reflect.apply(emit, server, [event, ...args]);
     };
     server.emit = emitOthers as typeof emit;
-    if (shouldUpgradeCallback !== undefined) {
-      server.shouldUpgradeCallback = (request) => {
-        if (this.#serviceOf(request) !== null) {
-          return true;
-        }
-        return !this.#isOnlyListener && shouldUpgradeCallback.call(server, request);
-      };
-    }
+    server.shouldUpgradeCallback = (request) =>
+      this.#serviceOf(request) !== null ||
+      (!this.#isOnlyListener && shouldUpgradeCallback?.call(server, request) === true);
   }
 
   add(service: UpgradeService): void {
@@ -118,29 +105,4 @@ class UpgradeSwitch {
     service?.onUpgrade(request, socket, head);
     return service !== null;
   }
-
-  /** Makes the server parse the request again, without its upgrade headers. */
-  #serveAsRequest(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    const lines = [`${request.method} ${request.url} HTTP/${request.httpVersion}`, ...headerLines(request.rawHeaders)];
-    socket.unshift(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), head]));
-    const isTls = 'encrypted' in socket;
-    this.#server.emit(isTls ? 'secureConnection' : 'connection', socket);
-  }
-}
-
-function headerLines(rawHeaders: readonly string[]): readonly string[] {
-  const lines: string[] = [];
-  for (let at = 0; at + 1 < rawHeaders.length; at += 2) {
-    const [name = '', value = ''] = rawHeaders.slice(at, at + 2);
-    const kept = name.toLowerCase() === 'connection' ? withoutUpgrade(value) : value;
-    if (name.toLowerCase() !== 'upgrade' && kept !== '') {
-      lines.push(`${name}: ${kept}`);
-    }
-  }
-  return lines;
-}
-
-function withoutUpgrade(connection: string): string {
-  const options = connection.split(',').map((option) => option.trim());
-  return options.filter((option) => option.toLowerCase() !== 'upgrade').join(', ');
 }

@@ -87,16 +87,14 @@ describe('upgrades', () => {
   });
 
   test('that no listener claims are served as plain requests, before and after the service listens', async (t) => {
-    const { addr, server } = await startApp(t);
+    const { addr } = await startApp(t);
     const bare = `GET /a HTTP/1.1\r\n${H2C}\r\n`;
     const withBody = `POST /b HTTP/1.1\r\n${H2C}content-length: 5\r\n\r\nhello`;
     const before = [await sendBytes(addr, bare), await sendBytes(addr, withBody)];
     await sendHeartbeat(t, addr);
     const after = [await sendBytes(addr, bare), await sendBytes(addr, withBody)];
-    for (const [responses, connection] of [
-      [before, 'Upgrade, HTTP2-Settings, close'],
-      [after, 'shouldUpgradeCallback' in server ? 'Upgrade, HTTP2-Settings, close' : 'HTTP2-Settings, close'],
-    ] as const) {
+    const connection = 'Upgrade, HTTP2-Settings, close';
+    for (const responses of [before, after]) {
       assert.ok(responses[0]?.endsWith(`GET /a ${connection} `), responses[0]);
       assert.ok(responses[1]?.endsWith(`POST /b ${connection} hello`), responses[1]);
     }
