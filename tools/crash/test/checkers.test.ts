@@ -66,7 +66,9 @@ describe('the log checker', () => {
     const directory = temporaryDirectory();
     const reports = await written(directory);
     const [number, next] = [reports.at(-1)?.number ?? 0, new LogPlan(SEED)];
-    let model = await modelOf(await openLog(temporaryDirectory()));
+    const empty = await openLog(temporaryDirectory());
+    let model = await modelOf(empty);
+    await empty.store.close();
     for (let count = 0; count <= number; count += 1) {
       model = model.after(next.next(model));
     }
