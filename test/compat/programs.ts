@@ -255,12 +255,13 @@ export async function checkOldNode(project: Project): Promise<void> {
     assert.equal(await program.exit, 1);
     return /^\w*Error.*/m.exec(program.output)?.[0].replace(/(is Node.js \d+)\.\d+\.\d+$/, '$1');
   };
-  const sentence = (name: string, needed: string, version: string): string =>
-    `Error: ${name} needs Node.js ${needed} or newer, but this is Node.js ${version}`;
-  for (const name of [library.name, `${library.name}/client`, 'zlayer-coordination']) {
-    assert.equal(await importOn('18', name), sentence(library.name, '26', '18'));
-    assert.equal(await importOn('20', name), sentence(library.name, '26', '20'));
+  const sentence = (name: string, version: string): string =>
+    `Error: ${name} needs Node.js 26 or newer, but this is Node.js ${version}`;
+  // Node.js 20 lacks node:sqlite.
+  for (const version of ['20', '22', '24']) {
+    for (const name of [library.name, `${library.name}/client`, 'zlayer-coordination', 'zlayer-consensus-testing']) {
+      assert.equal(await importOn(version, name), sentence(library.name, version));
+    }
+    assert.equal(await importOn(version, 'zlayer-sqlite'), sentence('zlayer-sqlite', version));
   }
-  assert.equal(await importOn('20', 'zlayer-consensus-testing'), sentence(library.name, '26', '20'));
-  assert.equal(await importOn('20', 'zlayer-sqlite'), sentence('zlayer-sqlite', '26', '20'));
 }
