@@ -83,8 +83,13 @@ class ChunkReader {
   }
 
   async *rest(): AsyncGenerator<Uint8Array, void> {
-    yield this.#left;
-    yield* { [Symbol.asyncIterator]: () => this.#chunks as AsyncIterator<Uint8Array, void> };
+    try {
+      yield this.#left;
+      yield* { [Symbol.asyncIterator]: () => this.#chunks as AsyncIterator<Uint8Array, void> };
+    } finally {
+      // The source may hold a file, and Node.js ends the process when it collects an open one.
+      await this.close();
+    }
   }
 }
 

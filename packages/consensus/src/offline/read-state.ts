@@ -109,8 +109,8 @@ export async function* readSnapshotRows(
   if (!codecId.endsWith(MEM_STATE_CODEC_ID) && !codecId.endsWith(LMDB_FORMAT)) {
     throw customFormatError(`the format '${codecId}'`);
   }
-  const { records, format, rest } = await openSnapshot(codecId, chunks);
-  if (format === MEM_STATE_CODEC_ID) {
+  if (codecId.endsWith(MEM_STATE_CODEC_ID)) {
+    const { records, rest } = await openSnapshot(codecId, chunks);
     const state = await decodeState(rest);
     yield* records.toSorted(([a], [b]) => (a < b ? -1 : 1)).flatMap(rowsOfRecord);
     yield* rowsOfValue(state);
@@ -119,6 +119,7 @@ export async function* readSnapshotRows(
   if (decodeStoredRows === undefined) {
     throw new SnapshotError('cannot read a state from LMDB: pass decodeStoredRows from zlayer-consensus-lmdb');
   }
+  const { rest } = await openSnapshot(codecId, chunks);
   for await (const row of decodeStoredRows(rest)) {
     yield* rowsOfStored(row);
   }
