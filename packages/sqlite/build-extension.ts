@@ -41,7 +41,8 @@ function compile(platform: string, program: string, args: readonly string[]): vo
     execFileSync(program, [...args, ...flags], { encoding: 'utf8', stdio: 'pipe' });
   mkdirSync(dirname(path), { recursive: true });
   try {
-    run('-c', '-O2', '-fPIC', '-fno-stack-protector', '-I', HEADERS, '-o', object, SOURCE);
+    // This is C23, under the name that GCC 12 in the image of deploy/Dockerfile also knows.
+    run('-c', '-std=c2x', '-O2', '-fPIC', '-fno-stack-protector', '-I', HEADERS, '-o', object, SOURCE);
     // With -nostdlib, the file uses the C library of the process, be it glibc or musl. It is a step of its own, because
     // that flag makes zig omit the library's headers too.
     run('-shared', '-s', ...(platform.startsWith('linux') ? ['-nostdlib'] : []), '-o', linked, object);

@@ -29,7 +29,8 @@ export function runDelayed(): number {
   const program = resolve('.bench/delays');
   const totals = `${program}-${process.pid}`;
   mkdirSync('.bench', { recursive: true });
-  execFileSync('cc', ['-O2', '-o', program, join(import.meta.dirname, 'delays.c')]);
+  // This is C23, under the name that GCC 12 in the container of .github/workflows/ci.yml also knows.
+  execFileSync('cc', ['-std=c2x', '-O2', '-o', program, join(import.meta.dirname, 'delays.c')]);
   const command = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
   const delayed = [program, totals, `${SYNC_MS}`, `${ROUND_TRIP_MS}`, 'sh', '-ec', ROUTE_AND_RUN, 'sh', ...command];
   const env = { ...process.env, BENCH_DELAY_TOTALS: totals };
