@@ -25,11 +25,11 @@ interface Application {
   readonly ignoresFailedCommit?: true;
 }
 
-const PAYLOAD = { fixture: 'payload', packages: ['payload@3.90.2', '@payloadcms/db-sqlite@3.90.2'] };
+const PAYLOAD = { fixture: 'payload', packages: ['payload@3.97.0', '@payloadcms/db-sqlite@3.97.0'] };
 const APPLICATIONS: Readonly<Record<string, Application>> = {
   'better-auth': {
     fixture: 'better-auth',
-    packages: ['better-auth@1.7.30', '@libsql/kysely-libsql@0.4.1', '@libsql/client@0.18.0'],
+    packages: ['better-auth@1.7.33', '@libsql/kysely-libsql@0.4.1', '@libsql/client@0.18.0'],
   },
   mastra: { fixture: 'mastra', packages: ['@mastra/libsql@1.31.1', '@mastra/core@1.85.0'] },
   payload: PAYLOAD,
@@ -41,8 +41,8 @@ const APPLICATIONS: Readonly<Record<string, Application>> = {
     packages: ['sequelize@6.37.8', '@libsql/sqlite3@0.3.1', 'sqlite3@6.0.1'],
     staysBroken: true,
   },
-  'astro-db': { fixture: 'astro-db', packages: ['@astrojs/db@0.21.3', 'astro@7.5.3'] },
-  strapi: { fixture: 'strapi', packages: ['@strapi/strapi@5.61.0', 'better-sqlite3@13.2.0'], isEmbedded: true },
+  'astro-db': { fixture: 'astro-db', packages: ['@astrojs/db@0.21.3', 'astro@7.5.8'] },
+  strapi: { fixture: 'strapi', packages: ['@strapi/strapi@5.61.0', 'better-sqlite3@13.3.0'], isEmbedded: true },
 };
 
 const ROOT = resolve('.bench', 'applications');

@@ -53,12 +53,19 @@ const LANGUAGES = {
   },
   python: {
     fixture: 'same_write.py',
-    // The last package requires an older SQLAlchemy than the one that is tested.
-    install: `python3.12 -m venv . && bin/pip install --quiet --no-compile libsql==0.1.11 aiolibsql==0.3.0 \
-      turso-serverless==0.1.0 sqlalchemy==2.1.10 sqlalchemy-libsql==0.2.0 && \
-      bin/pip install --quiet --no-deps sqlalchemy-libsql-native==0.1.0`,
+    // libsql and aiolibsql have no build for Python 3.15.
+    install: `python3.14 -m venv . && bin/pip install --quiet --no-compile libsql==0.1.11 aiolibsql==0.3.0 \
+      turso-serverless==0.1.0`,
     program: ['bin/python', 'same_write.py'],
-    clients: ['libsql', 'aiolibsql', 'turso-serverless', 'sqlalchemy-libsql', 'sqlalchemy-libsql-native'],
+    clients: ['libsql', 'aiolibsql', 'turso-serverless'],
+  },
+  'python3.12': {
+    fixture: 'same_write.py',
+    // sqlalchemy-libsql crashes on Python 3.14. The last package requires 3.12, and an older SQLAlchemy than this one.
+    install: `python3.12 -m venv . && bin/pip install --quiet --no-compile libsql==0.1.11 sqlalchemy==2.1.11 \
+      sqlalchemy-libsql==0.2.0 && bin/pip install --quiet --no-deps sqlalchemy-libsql-native==0.1.0`,
+    program: ['bin/python', 'same_write.py'],
+    clients: ['sqlalchemy-libsql', 'sqlalchemy-libsql-native'],
   },
   go: {
     fixture: 'same-write.go',
@@ -70,7 +77,7 @@ const LANGUAGES = {
   rust: {
     fixture: 'same-write.rs',
     install: `cargo init --vcs none --name same-write; cargo add tokio --features macros,rt && \
-      cargo add libsql@=0.10.0 --no-default-features --features remote,tls`,
+      cargo add libsql@=0.10.1 --no-default-features --features remote,tls`,
     program: ['cargo', 'run', '--quiet', '--config', 'profile.dev.debug=false'],
     clients: ['libsql'],
   },
@@ -81,9 +88,9 @@ const ROWS_IN_FILE = { outside: 1, commit: 2, rollback: 0 };
 /** The transactions of these clients fail, as docs/reference/other-software.md says. All others must succeed. */
 const FAILING = ['libsql, prepared once', 'typeorm, with its cache', 'libsql-stateless-easy', 'kysely-turso'];
 const SERVERLESS = ['javascript @tursodatabase/serverless', 'python turso-serverless'];
-const ON_LIBSQL = /^(?:javascript (?:libsql(?:,|$)|typeorm|@mikro-orm)|python (?!turso)|rust)/;
+const ON_LIBSQL = /^(?:javascript (?:libsql(?:,|$)|typeorm|@mikro-orm)|python(?! turso)|rust)/;
 /** These clients begin a transaction before every write. */
-const ALWAYS_BEGINNING = /^python /;
+const ALWAYS_BEGINNING = /^python/;
 
 interface Route {
   readonly name: string;

@@ -10,7 +10,7 @@ import { OWN_PROGRAM, type Program } from '../../packages/etcd/test/support/clus
 const MODULES = ['server/v3', 'etcdctl/v3', 'etcdutl/v3', 'tests/v3'];
 const PROGRAMS = { etcd: 'server/v3', etcdctl: 'etcdctl/v3', etcdutl: 'etcdutl/v3', benchmark: 'v3/tools/benchmark' };
 const API_SERVER = 'k8s.io/apiserver';
-const API_SERVER_VERSION = 'v0.37.2';
+const API_SERVER_VERSION = 'v0.38.0';
 const PYTHON_PACKAGES = ['etcd3gw==2.8.0', 'tooz==9.2.0'];
 const KUBERNETES_PACKAGE = 'kubernetes-server=1.34.3';
 
@@ -28,7 +28,7 @@ export class GoModule {
     const module = new GoModule(release);
     cpSync(new URL('go', import.meta.url), join(module.folder, 'adapters'), { recursive: true });
     if (!existsSync(join(module.folder, 'go.sum'))) {
-      writeFileSync(join(module.folder, 'go.mod'), 'module interop\n\ngo 1.26\n');
+      writeFileSync(join(module.folder, 'go.mod'), 'module interop\n\ngo 1.27\n');
       await module.#go('get', ...MODULES.map((path) => `go.etcd.io/etcd/${path}@v${release}`));
     }
     return module;

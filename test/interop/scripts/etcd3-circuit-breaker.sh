@@ -2,7 +2,7 @@
 # Guessed:  the npm package etcd3 reaches a server again as soon as it is back.
 # Real:     after one call fails because the server is unreachable, the client rejects every call for five seconds
 #           without sending it (`BrokenCircuitError`), although the server is up.
-# Versions: etcd3 1.1.2, etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH), Node.js 24.21.0.
+# Versions: etcd3 1.1.2, etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH), Node.js 26.15.1.
 # Matters:  a restart of half a second becomes an outage of five seconds for a client that called meanwhile. A server
 #           for such clients should hold requests during an election instead of reporting that it is unavailable.
 set -euo pipefail
@@ -11,7 +11,7 @@ trap 'kill "${etcd:-}" 2>/dev/null; wait; rm -rf "$folder"' EXIT
 cd "$folder"
 micromamba create --yes --quiet --prefix "$folder/tools" --channel conda-forge etcd=3.4.16 >/dev/null
 echo '{ "private": true, "type": "module", "allowScripts": { "node": true } }' >package.json
-npm install --silent --no-audit --no-fund node@24.21.0 etcd3@1.1.2
+npm install --silent --no-audit --no-fund node@26.15.1 etcd3@1.1.2
 port=$((20000 + RANDOM % 10000))
 client=http://127.0.0.1:$port peer=http://127.0.0.1:$((port + 10000))
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=$client

@@ -2,7 +2,7 @@
 # Guessed:  `lock(name).do(work)` of the npm package etcd3 rejects, or notifies `work`, if the lease expires while
 #           `work` runs.
 # Real:     it reports nothing. Another client acquires the lock meanwhile, and `do` resolves with the result of `work`.
-# Versions: etcd3 1.1.2, etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH), Node.js 24.21.0.
+# Versions: etcd3 1.1.2, etcd 3.4.16 (conda-forge, by the micromamba that is on the PATH), Node.js 26.15.1.
 # Matters:  a process that pauses for longer than the TTL continues as a second holder. Its writes need a fencing token
 #           that their destination checks.
 set -euo pipefail
@@ -11,7 +11,7 @@ trap 'kill "${etcd:-}" 2>/dev/null; wait; rm -rf "$folder"' EXIT
 cd "$folder"
 micromamba create --yes --quiet --prefix "$folder/tools" --channel conda-forge etcd=3.4.16 >/dev/null
 echo '{ "private": true, "type": "module", "allowScripts": { "node": true } }' >package.json
-npm install --silent --no-audit --no-fund node@24.21.0 etcd3@1.1.2
+npm install --silent --no-audit --no-fund node@26.15.1 etcd3@1.1.2
 port=$((20000 + RANDOM % 10000))
 client=http://127.0.0.1:$port peer=http://127.0.0.1:$((port + 10000))
 tools/bin/etcd --data-dir data --listen-client-urls "$client" --advertise-client-urls "$client" \

@@ -9,7 +9,7 @@ folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 cd "$folder"
 echo '{ "private": true, "type": "module", "allowScripts": { "node": true } }' >package.json
-npm install --silent --no-audit --no-fund node@24.21.0 @tursodatabase/serverless@1.4.1
+npm install --silent --no-audit --no-fund node@26.15.1 @tursodatabase/serverless@1.4.1
 cat >run.js <<'JS'
 import { once } from 'node:events';
 import { createServer } from 'node:http';
