@@ -21,8 +21,6 @@ interface Application {
   readonly staysBroken?: true;
   /** Its transactions are not relayed, so one fails if its driver opens a connection to another node. */
   readonly needsOneNode?: true;
-  /** It reports success for a COMMIT that has failed. */
-  readonly ignoresFailedCommit?: true;
 }
 
 const PAYLOAD = { fixture: 'payload', packages: ['payload@3.97.0', '@payloadcms/db-sqlite@3.97.0'] };
@@ -34,14 +32,15 @@ const APPLICATIONS: Readonly<Record<string, Application>> = {
   mastra: { fixture: 'mastra', packages: ['@mastra/libsql@1.31.1', '@mastra/core@1.85.0'] },
   payload: PAYLOAD,
   'payload-push': { ...PAYLOAD, env: { PUSH: 'yes' } },
-  'payload-transactions': { ...PAYLOAD, env: { TRANSACTIONS: 'yes' }, ignoresFailedCommit: true },
+  'payload-transactions': { ...PAYLOAD, env: { TRANSACTIONS: 'yes' } },
   typeorm: { fixture: 'typeorm', packages: ['typeorm@1.1.4', 'libsql@0.5.29'], staysBroken: true, needsOneNode: true },
   sequelize: {
     fixture: 'sequelize',
     packages: ['sequelize@6.37.8', '@libsql/sqlite3@0.3.1', 'sqlite3@6.0.1'],
     staysBroken: true,
   },
-  'astro-db': { fixture: 'astro-db', packages: ['@astrojs/db@0.21.3', 'astro@7.5.8'] },
+  // Astro DB imports esbuild without depending on it.
+  'astro-db': { fixture: 'astro-db', packages: ['@astrojs/db@0.21.3', 'astro@7.5.8', 'esbuild@0.28.2'] },
   strapi: { fixture: 'strapi', packages: ['@strapi/strapi@5.61.0', 'better-sqlite3@13.3.0'], isEmbedded: true },
 };
 
@@ -128,15 +127,14 @@ async function runScenario(deployment: Deployment): Promise<Outcome> {
 
 /** Prints one line for each phase, and returns those that are worse than expected. */
 function report(title: string, application: Application, outcome: Outcome): string[] {
-  const { staysBroken, needsOneNode, ignoresFailedCommit } = application;
+  const { staysBroken, needsOneNode } = application;
   return [...outcome.phases].flatMap(([phase, { acknowledged, errors }]) => {
     const lostCount = acknowledged.filter((key) => !outcome.stored.has(key)).length;
     const line = `${title}, ${phase}: ${acknowledged.length} acknowledged, ${errors.length} failed, ${lostCount} lost`;
     console.log([line, ...[...new Set(errors)].slice(0, 4)].join('\n    '));
     const hasMoved = phase === 'rolling restart' && errors.every((error) => error.includes('its connection closed'));
     const mayFail = phase === 'kill -9' || (hasMoved && needsOneNode) || (phase === 'afterwards' && staysBroken);
-    const mayLose = phase === 'kill -9' && ignoresFailedCommit;
-    return (errors.length > 0 && !mayFail) || (lostCount > 0 && !mayLose) ? [line] : [];
+    return (errors.length > 0 && !mayFail) || lostCount > 0 ? [line] : [];
   });
 }
 

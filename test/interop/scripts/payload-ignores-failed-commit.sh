@@ -2,14 +2,14 @@
 # Guessed:  if the COMMIT of its transaction fails, `payload.create` rejects.
 # Real:     it resolves with the new document, which was rolled back, and logs nothing. The adapter passes the error to
 #           the promise of its BEGIN, which has long resolved.
-# Versions: payload 3.97.0, @payloadcms/db-sqlite 3.97.0, with `transactionOptions`.
+# Versions: payload 3.90.2, @payloadcms/db-sqlite 3.90.2, with `transactionOptions`.
 # Matters:  over a network any COMMIT can fail, so a caller is told of writes that do not exist.
 set -euo pipefail
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 cd "$folder"
 echo '{ "private": true, "type": "module", "allowScripts": { "node": true } }' >package.json
-npm install --silent --no-audit --no-fund node@26.15.1 payload@3.97.0 @payloadcms/db-sqlite@3.97.0
+npm install --silent --no-audit --no-fund node@26.15.1 payload@3.90.2 @payloadcms/db-sqlite@3.90.2
 cat >run.js <<'JS'
 import { sqliteAdapter } from '@payloadcms/db-sqlite';
 import { buildConfig, getPayload } from 'payload';

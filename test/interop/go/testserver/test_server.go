@@ -21,15 +21,15 @@ import (
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
-// NewTestConfig returns the defaults. The tests change only the interval of progress notifications.
-func NewTestConfig(testing.TB) *embed.Config {
-	return &embed.Config{WatchProgressNotifyInterval: 10 * time.Minute}
-}
+// T is the name under which Kubernetes's helpers pass a test.
+type T = testing.TB
 
 // RunEtcd starts a member that stops with the test, and returns a client that records its calls.
-func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
-	if config == nil {
-		config = NewTestConfig(t)
+func RunEtcd(t T, changes ...func(*embed.Config)) *kubernetes.Client {
+	// The tests change only the interval of progress notifications.
+	config := &embed.Config{WatchProgressNotifyInterval: 10 * time.Minute}
+	for _, change := range changes {
+		change(config)
 	}
 	clientURL, peerURL := nextURL(t), nextURL(t)
 	member := exec.Command(os.Getenv("SERVER_PROGRAM"),
