@@ -10,7 +10,7 @@ export interface PeerResults {
 const SYSTEMS = [
   { name: 'ours', label: 'zlayer-consensus', color: '#0969da' },
   { name: 'hashicorp', label: 'hashicorp/raft', color: '#8c959f' },
-  { name: 'etcd 3.6', label: 'etcd 3.6', color: '#d4a72c' },
+  { name: 'etcd 3.7', label: 'etcd 3.7', color: '#d4a72c' },
 ] as const;
 
 const LOADS = [
