@@ -53,7 +53,7 @@ export function serverOf({ socket }: IncomingMessage): Server | null {
 class UpgradeSwitch {
   readonly #server: SwitchedServer;
   readonly #services = new Set<UpgradeService>();
-  /** Node.js performs no upgrades without an `upgrade` listener. This one gets only those that other listeners handle. */
+  /** Node.js performs no upgrades without an `upgrade` listener. It does nothing, because `#take` serves ours. */
   readonly #listener = (): void => {};
 
   constructor(server: SwitchedServer) {
