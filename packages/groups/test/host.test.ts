@@ -183,6 +183,15 @@ test('existing groups work while the catalogue has no quorum, and creating one t
   await assert.rejects(hosts.run(hosts.host(first).group('list', 'b').propose('y')), { retry: 'safe' });
 });
 
+test('a shutdown ends a background write that waits for its next attempt', async (t) => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  const { catalogue, node } = hosts.host(1).parts;
+  t.mock.method(node, 'propose', () => Promise.reject(new BusyError('maxPendingProposals', 'too many writes')));
+  const stopped = assert.rejects(catalogue.write({ type: 'forget', host: 9 }), { code: 'STOPPED' });
+  await hosts.stop(1);
+  await stopped;
+});
+
 test('hosts with an old copy of the catalogue cannot use a group whose deletion was acknowledged', async () => {
   const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
   await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
