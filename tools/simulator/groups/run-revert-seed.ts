@@ -42,8 +42,10 @@ const SITUATIONS = [
   'ID given to another key',
   'reverted to cluster version 6',
   'returned with the first history',
+  'led with the first history',
   'returned with an old catalogue',
   'catalogue replaced',
+  'loss accepted',
   'replica saved',
 ] as const;
 
@@ -131,9 +133,8 @@ class RevertRun {
     endRollout();
     const oldIds = await this.#firstHistory();
     const stored = [...hosts.host(this.#kept).parts.log.groups()];
-    const oldTerm = this.#termOf(this.#kept);
     await stopAll(hosts);
-    const reusedIds = await this.#secondHistory(copies, oldIds, oldTerm);
+    const reusedIds = await this.#secondHistory(copies, oldIds);
     const keptCopy = copies.get(this.#kept);
     if (keptCopy !== undefined) {
       await this.#bringBack(keptCopy);
@@ -159,16 +160,13 @@ class RevertRun {
       await hosts.run(this.#call(this.#kept, key, 'write'));
     }
     await hosts.until(() => hosts.ids.every((id) => this.#versionOf(id) >= 7), 'cluster version 7');
+    await this.#raiseTerm(hosts.ids);
     await hosts.advance(this.#random.pick([300, 1000]));
     return [...hosts.host(this.#kept).parts.catalogue.state.groups.keys()];
   }
 
   /** Resolves with those of `oldIds` that it has given to new groups. */
-  async #secondHistory(
-    copies: ReadonlyMap<NodeId, Volumes>,
-    oldIds: readonly number[],
-    oldTerm: number,
-  ): Promise<number[]> {
+  async #secondHistory(copies: ReadonlyMap<NodeId, Volumes>, oldIds: readonly number[]): Promise<number[]> {
     const hosts = this.#hosts;
     const reverted = hosts.ids.filter((id) => id !== this.#kept);
     this.#log(`REVERT ${reverted}`);
@@ -177,11 +175,7 @@ class RevertRun {
       copies.get(id)?.revertGroups();
     }
     await startAll(hosts, reverted);
-    // With a higher term, the remaining host would become the leader, and neither history would continue.
-    while (this.#termOf(1) < oldTerm) {
-      await stopAll(hosts);
-      await startAll(hosts, reverted);
-    }
+    await this.#raiseTerm(reverted);
     for (const key of this.#newKeys) {
       await hosts.run(this.#call(1, key, 'write'));
     }
@@ -192,6 +186,14 @@ class RevertRun {
     return reused;
   }
 
+  /** May restart the hosts. The history with the higher term wins the election when the remaining host returns. */
+  async #raiseTerm(ids: readonly NodeId[]): Promise<void> {
+    if (this.#random.chance(0.4)) {
+      await stopAll(this.#hosts);
+      await startAll(this.#hosts, ids);
+    }
+  }
+
   /** Starts the remaining host while callers use all hosts, and then does what an operator would do for it. */
   async #bringBack({ revertCatalogue }: Volumes): Promise<void> {
     const [hosts, kept] = [this.#hosts, this.#kept];
@@ -200,7 +202,7 @@ class RevertRun {
       this.#situations.count('returned with the first history');
       await this.#startKept();
     }
-    if (hasOwnHistory && this.#isKeptUp) {
+    if (hasOwnHistory && this.#isKeptUp && this.#divergedHosts.length === 0) {
       this.#log('REPLACE the catalogue');
       const replacing = hosts.host(1).node.replaceState({ from: 1, to: [kept] }, { timeoutMs: 5000 });
       const isReplaced = await hosts.run(replacing.then(() => true).catch((error) => this.#onError('replace', error)));
@@ -212,7 +214,20 @@ class RevertRun {
     this.#situations.count('returned with an old catalogue');
     hosts.crash(kept, false);
     revertCatalogue();
+    await this.#restartDiverged();
     await this.#startKept();
+  }
+
+  /** A host whose committed entries a leader has contradicted does not lead until it is restarted. */
+  async #restartDiverged(): Promise<void> {
+    const hosts = this.#hosts;
+    const diverged = this.#divergedHosts;
+    this.#situations.count('led with the first history', diverged.length > 0);
+    for (const id of diverged) {
+      this.#log(`RESTART ${id}`);
+      await hosts.stop(id);
+    }
+    await startAll(hosts, diverged);
   }
 
   /** The host may refuse to start, or stop, because the majority has lost entries that it has committed. */
@@ -256,12 +271,38 @@ class RevertRun {
     }
   }
 
+  async #awaitRepair(): Promise<void> {
+    const settle = (): Promise<boolean> =>
+      this.#hosts.time.wait(REPAIR_LIMIT_MS, () => !this.#isKeptUp || this.#isRepaired);
+    let isSettled = await settle();
+    if (!isSettled && this.#markedHosts.length > 0) {
+      await this.#acceptLosses();
+      isSettled = await settle();
+    }
+    if (!isSettled) {
+      this.#fail('liveness', 'a replica of another key is replaced', `host ${this.#kept} lacks replicas`);
+    }
+  }
+
+  /**
+   * Entries of the first history can reveal the revert to the reverted hosts, whose replicas then vote only in unanimous
+   * elections. The remaining host cannot complete such an election if it has stored another group under the ID.
+   */
+  async #acceptLosses(): Promise<void> {
+    const hosts = this.#hosts;
+    this.#situations.count('loss accepted');
+    for (const id of this.#markedHosts) {
+      this.#log(`ACCEPT the loss on ${id}`);
+      const accepting = hosts.host(id).node.acceptLogLoss();
+      await hosts.run(accepting.catch((error: unknown) => this.#onError('accept', error)));
+    }
+  }
+
   /** @param displaced - The IDs of new groups under which the remaining host had stored old ones. */
   async #audit(displaced: readonly number[]): Promise<void> {
     const hosts = this.#hosts;
-    const isSettled = (): boolean => !this.#isKeptUp || this.#isRepaired;
-    if (this.#failure === null && !(await hosts.time.wait(REPAIR_LIMIT_MS, isSettled))) {
-      this.#fail('liveness', 'a replica of another key is replaced', `host ${this.#kept} lacks replicas`);
+    if (this.#failure === null) {
+      await this.#awaitRepair();
     }
     if (this.#isKeptUp) {
       const saved = await savedReplicas(hosts, this.#kept);
@@ -302,8 +343,20 @@ class RevertRun {
     return areIntact && hasOnlyListed && moves.size === 0 && repair.unrepaired().length === 0;
   }
 
-  #termOf(id: NodeId): number {
-    return this.#hosts.host(id).parts.node.raft.runtime.status.term;
+  /** The reverted hosts that report `LOG_DIVERGED`. */
+  get #divergedHosts(): NodeId[] {
+    return this.#hosts.running
+      .filter(({ id }) => id !== this.#kept)
+      .filter(({ node }) => node.health().reasons.some(({ code }) => code === 'LOG_DIVERGED'))
+      .map(({ id }) => id);
+  }
+
+  /** The reverted hosts that have a replica with a loss mark. */
+  get #markedHosts(): NodeId[] {
+    return this.#hosts.running
+      .filter(({ id }) => id !== this.#kept)
+      .filter(({ parts: { log } }) => [...log.groups()].some((id) => log.summary(id)?.hasLossMark))
+      .map(({ id }) => id);
   }
 
   #versionOf(id: NodeId): number {
