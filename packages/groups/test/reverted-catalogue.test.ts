@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from 'zlayer-consensus';
+import { backupGroups } from '../src/client/backup-groups.ts';
+import { restoreGroups } from '../src/client/restore-groups.ts';
 import { addHost, type ListHosts, loseHost, startWithGroups } from './support/placement.ts';
 import { copyVolumes, startAll, stopAll } from './support/reverts.ts';
 
@@ -10,6 +12,7 @@ import { copyVolumes, startAll, stopAll } from './support/reverts.ts';
 const RECORDED_MS = 17_000;
 
 const keysOf = (name: string, length: number): string[] => Array.from({ length }, (_, index) => `${name}${index}`);
+const OLD_KEYS = keysOf('old', 20);
 
 function reports(hosts: ListHosts, id: NodeId, code: string): boolean {
   const { reasons } = hosts.host(id).node.health();
@@ -35,11 +38,11 @@ async function returnWithHigherTerm(newKeys: readonly string[]): Promise<ListHos
   await stopAll(hosts);
   const copies = [1, 2].map((id) => copyVolumes(hosts, id));
   await startAll(hosts, hosts.ids);
-  await fill(hosts, keysOf('old', 20));
+  await fill(hosts, OLD_KEYS);
   await hosts.advance(RECORDED_MS);
   await stopAll(hosts);
   await startAll(hosts, hosts.ids);
-  await fill(hosts, keysOf('old', 20));
+  await fill(hosts, OLD_KEYS);
   await hosts.advance(RECORDED_MS);
   await stopAll(hosts);
   for (const { revertCatalogue, revertGroups } of copies) {
@@ -56,20 +59,25 @@ async function returnWithHigherTerm(newKeys: readonly string[]): Promise<ListHos
   return hosts;
 }
 
-test('hosts whose committed entries it contradicts continue after a restart, and it can be replaced', async () => {
+test('hosts whose committed entries it contradicts continue after a restart, and its groups can be restored', async () => {
   const keys = keysOf('new', 60);
   const hosts = await returnWithHigherTerm(keys);
   await hosts.until(() => [1, 2].every((id) => reports(hosts, id, 'LOG_DIVERGED')), 'the reports');
   await assert.rejects(fill(hosts, ['refused']), { code: 'TIMEOUT' });
 
+  await hosts.stop(1);
+  await hosts.stop(2);
+  const [disk, directory] = [hosts.newDisk(), '/lost'];
+  await hosts.run(backupGroups(hosts.connectForBackups([3], disk), { directory, force: true }));
   await hosts.stop(3);
-  for (const id of [1, 2]) {
-    await hosts.stop(id);
-    await hosts.restart(id);
-  }
+  await startAll(hosts, [1, 2]);
   await loseHost(hosts, 3);
   await addHost(hosts, 3);
+  await hosts.run(restoreGroups(hosts.connectForBackups([1], disk), { directory, kind: 'list', key: OLD_KEYS }));
   await assertIntact(hosts, keys);
+  for (const key of OLD_KEYS) {
+    assert.deepEqual(await hosts.run(hosts.host(1).group('list', key).query(null)), [key, key]);
+  }
 });
 
 test('groups keep their writes if it reveals the revert to the other hosts, and that loss is accepted', async () => {
@@ -78,7 +86,9 @@ test('groups keep their writes if it reveals the revert to the other hosts, and 
   await hosts.until(() => reports(hosts, 3, 'STATE_DIVERGED'), 'the fence');
   await hosts.run(hosts.host(1).node.replaceState({ from: 1, to: [3] }));
   await hosts.advance(30_000);
-  assert.equal((await hosts.run(hosts.host(1).status())).health, 'unavailable');
+  const { health, groups } = await hosts.run(hosts.host(1).status());
+  assert.equal(health, 'unavailable');
+  assert.match(JSON.stringify(groups?.unhealthy), /no-quorum.*may have lost writes/);
 
   for (const id of [1, 2]) {
     await hosts.run(hosts.host(id).node.acceptLogLoss());

@@ -271,12 +271,13 @@ class RevertRun {
     }
   }
 
-  async #awaitRepair(): Promise<void> {
+  async #awaitRepair(displaced: readonly number[]): Promise<void> {
     const settle = (): Promise<boolean> =>
       this.#hosts.time.wait(REPAIR_LIMIT_MS, () => !this.#isKeptUp || this.#isRepaired);
     let isSettled = await settle();
-    if (!isSettled && this.#markedHosts.length > 0) {
-      await this.#acceptLosses();
+    const marked = this.#hostsWithLossMark(displaced);
+    if (!isSettled && marked.length > 0) {
+      await this.#acceptLosses(marked);
       isSettled = await settle();
     }
     if (!isSettled) {
@@ -288,10 +289,10 @@ class RevertRun {
    * Entries of the first history can reveal the revert to the reverted hosts, whose replicas then vote only in unanimous
    * elections. The remaining host cannot complete such an election if it has stored another group under the ID.
    */
-  async #acceptLosses(): Promise<void> {
+  async #acceptLosses(ids: readonly NodeId[]): Promise<void> {
     const hosts = this.#hosts;
     this.#situations.count('loss accepted');
-    for (const id of this.#markedHosts) {
+    for (const id of ids) {
       this.#log(`ACCEPT the loss on ${id}`);
       const accepting = hosts.host(id).node.acceptLogLoss();
       await hosts.run(accepting.catch((error: unknown) => this.#onError('accept', error)));
@@ -302,7 +303,7 @@ class RevertRun {
   async #audit(displaced: readonly number[]): Promise<void> {
     const hosts = this.#hosts;
     if (this.#failure === null) {
-      await this.#awaitRepair();
+      await this.#awaitRepair(displaced);
     }
     if (this.#isKeptUp) {
       const saved = await savedReplicas(hosts, this.#kept);
@@ -351,11 +352,11 @@ class RevertRun {
       .map(({ id }) => id);
   }
 
-  /** The reverted hosts that have a replica with a loss mark. */
-  get #markedHosts(): NodeId[] {
+  /** Returns the reverted hosts that may have lost writes of one of these groups. */
+  #hostsWithLossMark(groups: readonly number[]): NodeId[] {
     return this.#hosts.running
       .filter(({ id }) => id !== this.#kept)
-      .filter(({ parts: { log } }) => [...log.groups()].some((id) => log.summary(id)?.hasLossMark))
+      .filter(({ parts: { log } }) => groups.some((id) => log.summary(id)?.hasLossMark))
       .map(({ id }) => id);
   }
 
