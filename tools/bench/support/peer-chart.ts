@@ -17,7 +17,7 @@ const LOADS = [
   { name: 'write 256 B, 1', label: 'writes, 1 in flight' },
   { name: 'write 256 B, 16', label: 'writes, 16 in flight' },
   { name: 'write 256 B, 256', label: 'writes, 256 in flight' },
-  { name: 'write 64 KiB on 64 keys, 16', label: '64 KiB writes, 16 in flight' },
+  { name: 'write 64 KiB, 16', label: '64 KiB writes, 16 in flight' },
   { name: 'read, 1', label: 'reads, 1 in flight' },
   { name: 'read, 16', label: 'reads, 16 in flight' },
   { name: 'read, 256', label: 'reads, 256 in flight' },
