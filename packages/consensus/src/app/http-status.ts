@@ -41,6 +41,7 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  * | `{ ok: true }` | 200 |
  * | a business error, or `{ ok: false }` with one | its `status`, by default 422 |
  * | the error of a query that has returned `reject` | the `status` of that business error, by default 422 |
+ * | the `APPLY_FAILED` of a command that has written a duplicate into a declared table | 409 |
  * | another `ConsensusError` | 4xx for a bad request; 503 or 507 if a retry is safe; 504 for `INDETERMINATE`; else 500 |
  * | `UNAUTHENTICATED` | 500, because the cluster has refused this process's credential, not that of its HTTP caller |
  * | an error of Drizzle or Prisma that wraps a `ConsensusError` | that of the wrapped error |
@@ -58,6 +59,9 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  */
 export function httpStatus(outcome: unknown): HttpStatus {
   if (ConsensusError.is(outcome)) {
+    if (outcome.code === 'APPLY_FAILED' && outcome.thrown.fields['code'] === 'DUPLICATE_KEY') {
+      return 409;
+    }
     const rejection = outcome.code === 'INVALID_REQUEST' ? outcome.rejection : null;
     return rejection ? httpStatus(rejection) : statusOf(outcome);
   }

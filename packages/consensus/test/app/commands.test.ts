@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
+  ApplyFailedError,
   ERROR_CODES,
   IndeterminateError,
   InvalidRequestError,
@@ -396,6 +397,9 @@ describe('an idempotency key', () => {
 });
 
 describe('httpStatus', () => {
+  const applyFailure = (fields: Record<string, string | number>) =>
+    new ApplyFailedError({ term: 1, index: 1 }, true, { name: 'Error', message: '', fields });
+
   test('maps results, business errors and thrown errors', () => {
     const outcomes = [
       [{ ok: true, value: 1 }, 200],
@@ -407,6 +411,8 @@ describe('httpStatus', () => {
       [{ code: 'A', status: 200 }, 422],
       [new InvalidRequestError({ name: 'Error', message: '', fields: {} }), 400],
       [new IndeterminateError('reason'), 504],
+      [applyFailure({ code: 'DUPLICATE_KEY' }), 409],
+      [applyFailure({ status: 404 }), 500],
       [new NoSpaceError([1], 1), 507],
       [SAMPLE_ERRORS.UNAUTHENTICATED(), 500],
       [Object.assign(new Error('of a framework'), { statusCode: 415 }), 415],
