@@ -195,10 +195,12 @@ describe('a query', () => {
 });
 
 describe('the health of a node', () => {
-  async function start() {
+  async function start(cpuShare = 1) {
     let blockedMs = 0;
+    let cpuMs = 0;
     const block = (_state: unknown, durationMs: number): void => {
       blockedMs += durationMs;
+      cpuMs += durationMs * cpuShare;
     };
     const late = command({ run: ({ cents }) => void Promise.resolve().then(() => cents.clear()) });
     const app = define({
@@ -207,7 +209,10 @@ describe('the health of a node', () => {
     });
     const instantiate = ({ clock, timers }: AppHost = {}) => {
       assert.ok(clock);
-      const blocked = Object.assign(Object.create(clock), { nowMs: () => clock.nowMs() + blockedMs });
+      const blocked = Object.assign(Object.create(clock), {
+        nowMs: () => clock.nowMs() + blockedMs,
+        cpuMs: () => cpuMs,
+      });
       return app.instantiate({ clock: blocked, timers });
     };
     const cluster = await startTestCluster({ app: { instantiate }, nodes: 1 });
@@ -235,6 +240,14 @@ describe('the health of a node', () => {
       await cluster.advance(60_000);
     }
     assert.equal(await reasonsAfter(node.commands.scan(0)), '');
+  });
+
+  test('blames no handler for the time in which a starved process does not run', async () => {
+    const { node, reasonsAfter } = await start(0.1);
+    for (let count = 0; count < 3; count += 1) {
+      assert.equal(await reasonsAfter(Promise.all([node.commands.scan(2000), node.queries.report(2000)])), '');
+    }
+    assert.match(await reasonsAfter(node.commands.scan(3000)), /'scan' .* 300 ms of CPU time/);
   });
 
   test('reports a write that came after its command', async () => {

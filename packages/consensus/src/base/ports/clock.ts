@@ -6,6 +6,11 @@ export interface Clock {
   nowMs(): number;
   /** Returns the wall clock in milliseconds since 1970. It may jump in either direction. */
   wallMs(): number;
+  /**
+   * Returns the CPU time that this thread has used, in fractional milliseconds. Without this method, all the time that
+   * passes during a command or query counts as its own.
+   */
+  cpuMs?(): number;
 }
 
 /** A pending timer. */

@@ -14,7 +14,14 @@ import { outsideEntry } from './entry-globals.ts';
 export const systemClock: Clock = Object.freeze({
   nowMs: () => performance.now(),
   wallMs: () => outsideEntry(Date.now),
+  // Some other runtimes lack this function.
+  ...(typeof process.threadCpuUsage === 'function' && { cpuMs }),
 });
+
+function cpuMs(): number {
+  const { user, system } = process.threadCpuUsage();
+  return (user + system) / 1000;
+}
 
 /**
  * The timers of a running node. They keep the process alive until the node is shut down. One timer does the work of many
