@@ -81,6 +81,7 @@ export const MEMORY_TYPES: readonly MemoryType[] = [
   Float64Array,
   BigInt64Array,
   BigUint64Array,
+  Float16Array,
 ];
 
 /** The integrity level of an object: 0 is extensible, 1 is non-extensible, 2 is sealed, 3 is frozen. */

@@ -213,6 +213,10 @@ function guardsOf(natives: Collection, own: Record<string, Guard>): ReadonlyMap<
 
 const MAP_GUARDS = guardsOf(Map.prototype, MAP_METHODS);
 const SET_GUARDS = guardsOf(Set.prototype, SET_METHODS);
+/** A rehearsal replaces the global function. */
+const { defineProperties } = Object;
+const MAP_FIELDS = Object.fromEntries(MAP_GUARDS);
+const SET_FIELDS = Object.fromEntries(SET_GUARDS);
 const DELETE_GUARDS: readonly unknown[] = [MAP_GUARDS.get('delete')?.value, SET_GUARDS.get('delete')?.value];
 
 /** False also if the program has replaced the methods that change the collection, as immer does to freeze it. */
@@ -232,9 +236,8 @@ export function acceptsGuards(collection: Collection): boolean {
 }
 
 export function addGuards(collection: Collection): void {
-  for (const [name, field] of isMap(collection) ? MAP_GUARDS : SET_GUARDS) {
-    Object.defineProperty(collection, name, field);
-  }
+  // A single call, because a stack overflow must not leave some guards without the others.
+  defineProperties(collection, isMap(collection) ? MAP_FIELDS : SET_FIELDS);
 }
 
 /** A collection that has a view keeps its guards, and so does one that `apply` has frozen. */
