@@ -18,6 +18,7 @@ class MemoryMachine extends MemStateMachine<MemoryTables, Request, Response> imp
       apply,
       snapshot: (tables) => tables.chunks(),
       isSnapshotDetached: true,
+      guardsQueries: false,
       // Safe: the snapshot's checksum was verified, so these are the chunks that a node wrote.
       restore: (chunks) => MemoryTables.from(chunks as AsyncIterable<TableChunk>),
     });

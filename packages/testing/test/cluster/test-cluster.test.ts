@@ -46,11 +46,11 @@ describe('TestCluster', () => {
     assert.equal(await cluster.run(leader.propose({ seat: 'A1', buyer: 'Ada' })), 'Ada');
   });
 
-  test('rejects an asynchronous query, whose late mutation neither succeeds nor crashes the process', async () => {
+  test('rejects an asynchronous query, and reports its late change of a Map', async () => {
     const cluster = await start();
     const read = (await cluster.leader()).read(async (seats) => (await (seats as Seats)).set('A1', 'Eve'));
     await assert.rejects(cluster.run(read), /synchronously/);
-    assert.deepEqual(await cluster.agreedState(), new Map());
+    await assert.rejects(cluster.agreedState(), /the state changed between two requests/);
   });
 
   test('retains acknowledged writes when the leader crashes and restarts', async () => {
