@@ -1,6 +1,6 @@
 /** Processes of `fixtures/upgrade-node.mjs` from two releases, under a load whose outcomes are recorded. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -163,11 +163,6 @@ export class Cluster {
     return join(this.folder, `node-${id}`);
   }
 
-  /** The cluster version that a node has stored. */
-  versionOf(id: number): unknown {
-    return JSON.parse(readFileSync(join(this.directoryOf(id), 'begun.json'), 'utf8')).format;
-  }
-
   /** Returns the last index of a stopped node's log, and the last one that a snapshot covers. */
   async logOf(id: number): Promise<{ lastIndex: number; coveredIndex: number }> {
     const { log, snapshots } = await inspectStorage({ directory: this.directoryOf(id), openStateReader });
@@ -196,7 +191,7 @@ export class Cluster {
   /** Starts a process, and does not wait for it. IDs above 3 join the cluster. */
   launch(id: number, release: Release, settings: object = {}): Member {
     const allSettings = {
-      ...{ ...this.#access, product: this.#product, release, store: join(this.folder, 'store') },
+      ...{ ...this.#access, product: this.#product, store: join(this.folder, 'store') },
       ...{ effectsFile: this.effectsFile, keepsLog: this.keepsLog, sqlAddress: this.addressOf(NODES_MAX + id) },
       ...{ id, address: this.addressOf(id), directory: this.directoryOf(id), join: id > 3, ...settings },
     };
@@ -206,8 +201,8 @@ export class Cluster {
   }
 
   /** Resolves when the node is ready, which is when the next one may be stopped. */
-  async start(id: number, release: Release, settings: object = {}): Promise<Member> {
-    const member = this.launch(id, release, settings);
+  async start(id: number, release: Release): Promise<Member> {
+    const member = this.launch(id, release);
     await member.whenPrinted(/^started$/m);
     await retry(async () => assert.ok((await member.status()).isReady, `node ${id} is not ready`));
     this.serving.set(id, member);
@@ -221,9 +216,9 @@ export class Cluster {
     assert.deepEqual(await member.kill(signal), [null, signal], `node ${id} did not stop cleanly: ${member.output}`);
   }
 
-  async replace(id: number, release: Release, settings: object = {}): Promise<void> {
+  async replace(id: number, release: Release): Promise<void> {
     await this.stop(id);
-    await this.start(id, release, settings);
+    await this.start(id, release);
   }
 
   /** For groups, this concerns only the catalogue. */

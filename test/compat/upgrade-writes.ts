@@ -30,15 +30,6 @@ export function writeOf(id: number): Write {
   return { id, isKeyed: id % 3 === 0, throwsFirst: id % 7 === 1, timerMs: id % 7 === 2 ? 1 + (id % 4) * 1000 : null };
 }
 
-/** The IDs of the writes that were acknowledged, by the cluster version at which they were applied. */
-export interface Acknowledged {
-  readonly all: readonly number[];
-  /** These were acknowledged while a node of the previous release was a member. */
-  readonly old: readonly number[];
-  /** These began after all nodes had the new version. */
-  readonly new: readonly number[];
-}
-
 export function throwing(ids: readonly number[]): number[] {
   return ids.filter((id) => writeOf(id).throwsFirst);
 }
@@ -53,14 +44,14 @@ export function notFound(ids: readonly number[], found: readonly number[], count
   return ids.filter((id) => (byId.get(id)?.length ?? 0) !== count);
 }
 
-/** @param keepsChanges True if the previous release did not undo a command that threw. */
-export function checkAudit(source: string, audit: Audit, writes: Acknowledged, keepsChanges: boolean): void {
-  const expect = (problem: string, ids: readonly number[]): void => assert.deepEqual(ids, [], `${source}: ${problem}`);
+/** @param ids The writes that were acknowledged. */
+export function checkAudit(source: string, audit: Audit, ids: readonly number[]): void {
+  const expect = (problem: string, wrong: readonly number[]): void =>
+    assert.deepEqual(wrong, [], `${source}: ${problem}`);
   const { kept, fired, results, leased } = audit;
-  const timers = withTimer(writes.all);
+  const timers = withTimer(ids);
   if (kept !== undefined) {
-    expect('old entries have other results', notFound(throwing(writes.old), kept, keepsChanges ? 1 : 0));
-    expect('new entries were not rolled back', notFound(throwing(writes.new), kept, 0));
+    expect('commands that threw were not rolled back', notFound(throwing(ids), kept, 0));
   }
   if (fired !== undefined && results !== undefined) {
     expect('timers did not fire once', notFound(timers, fired));

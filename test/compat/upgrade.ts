@@ -1,7 +1,7 @@
 /**
  * The upgrade test of CI and `npm run release`: takes each product from the tarballs of the previous release to those in
- * `release/`, under checked load. It rolls back while one node is not upgraded yet, and is refused afterwards. Then
- * all nodes are killed, and replay the entries of both cluster versions. See docs/internals/development.md for its settings.
+ * `release/`, under checked load. Then all nodes are killed, and replay the entries since the last upgrade. They
+ * return to the previous release, and are upgraded again. See docs/internals/development.md for its settings.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -13,34 +13,17 @@ import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
-import {
-  type Acknowledged,
-  type Audit,
-  checkAudit,
-  checkEffects,
-  notFound,
-  throwing,
-  withTimer,
-} from './upgrade-writes.ts';
+import { type Audit, checkAudit, checkEffects, notFound, throwing, withTimer } from './upgrade-writes.ts';
 
-/** The commit of release 0.9.0. Change it after each release. */
-const PREVIOUS_RELEASE = '1eadabb6';
+/** The commit of release 0.10.0. Change it after each release. */
+const PREVIOUS_RELEASE = 'ca6db2edb';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
-/** The backups of the other products hold only the application's data, and no cluster version. */
-const PRODUCTS_WITH_VERSIONED_BACKUPS = ['memory', 'lmdb', 'coordination', 'groups'];
-const NEW_VERSION = 7;
-const ACTIVATION = /activated cluster version 7/;
-const REFUSAL = /has format version 7|needs cluster version 7/;
 const PRODUCTS_WITH_COMMANDS = ['memory', 'lmdb', 'groups'];
 const PRODUCTS_WITH_KEYS = [...PRODUCTS_WITH_COMMANDS, 'sqlite'];
 /** The others are called over HTTP. */
 const PRODUCTS_WITH_CLIENTS = [...PRODUCTS_WITH_COMMANDS, 'coordination'];
-/** Before the new version, their commands keep the changes that they made before they threw. */
-const PRODUCTS_IN_MEMORY = ['memory', 'groups'];
-/** A node that is no member yet needs this to reach one of the previous release, unless that is on loopback. */
-const PLAIN_TOKEN = { allowPlainToken: true };
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|REPORTS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
@@ -74,12 +57,6 @@ async function install(t: TestContext, tarballs: string): Promise<Project> {
   return project;
 }
 
-async function expectRefusal(member: Member): Promise<void> {
-  await retry(() => assert.match(member.stderr, REFUSAL));
-  assert.deepEqual(await member.exit, [1, null]);
-  assert.doesNotMatch(member.stdout, /^started$/m);
-}
-
 /** The first write, and the index after which the log is to be replayed. */
 interface ReplayStart {
   readonly writeId: number;
@@ -93,10 +70,6 @@ class Upgrade {
   readonly #excused = new Map<Member, number>();
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
-  /** The writes that were acknowledged before the last node was upgraded; `null` until then. */
-  #oldIds: readonly number[] | null = null;
-  /** The first write that began after all nodes had the new version. */
-  #firstNewId = Number.POSITIVE_INFINITY;
   /** Clients of the previous release that hold locks while a majority runs; only with `zlayer-coordination`. */
   #lockHolders: Member | null = null;
 
@@ -121,19 +94,9 @@ class Upgrade {
     await this.#tryMixed('current');
     await this.#step('restore the backup from before', () => restoreOld('current'));
     await this.#useNewGroup('create a group beside the previous release', 1);
-    await this.#step('restore a new backup on the previous release', async () =>
-      (await this.#backUp('mixed'))('previous'),
-    );
     await this.#step('audit beside the previous release', () => this.#audit());
-    cluster.keepsLog = true;
-    await this.#step('roll back', () => this.#rollBack());
-    await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
-    await this.#useNewGroup('use the new group after the rollback', 2);
-    await this.#step('upgrade node 1 again', () => this.#upgrade(1));
-    // The new release replays entries that the previous one has applied.
-    await this.#step('kill -9 and upgrade node 2', () => this.#upgrade(2, 'SIGKILL'), true);
-    assert.doesNotMatch(cluster.output, ACTIVATION);
     await this.#finish();
+    await this.#returnAndUpgrade();
     await this.#releaseLocks();
     const { acknowledged, failed, gapMs } = this.#total;
     console.log(
@@ -141,18 +104,34 @@ class Upgrade {
     );
   }
 
-  /** Upgrades the last node, which activates the new cluster version. */
+  /** Upgrades the last node, and lets all nodes replay the entries since then. */
   async #finish(): Promise<void> {
+    this.#cluster.keepsLog = true;
+    await this.#step('restart node 1', () => this.#upgrade(1));
+    await this.#step('restart node 2', () => this.#upgrade(2));
     const start = await this.#step('upgrade node 3', () => this.#upgradeLast());
-    await this.#useNewGroup('use the new group after the upgrade', 3);
+    await this.#useNewGroup('use the new group after the upgrade', 2);
     // The outage can outlast the deadline of a call for a lock.
     await this.#releaseLocks();
     await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
     await this.#holdLocks();
     await this.#step('upgrade the client', () => this.#useClient('current'));
-    await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
-    await this.#step('restore a backup of the new version', () => this.#restoreNewBackup());
+    await this.#step('restore a backup of the new release', () => this.#restoreNewBackup());
+  }
+
+  /** Each release also replays entries that the other has applied. The client stays on the current release. */
+  async #returnAndUpgrade(): Promise<void> {
+    const cluster = this.#cluster;
+    const moveAll = async (release: Release): Promise<void> => {
+      await this.#step(`move node 1 to the ${release} release`, () => cluster.replace(1, release));
+      const kill = (): Promise<unknown> => cluster.stop(2, 'SIGKILL').then(() => cluster.start(2, release));
+      await this.#step(`kill -9 node 2, and move it to the ${release} release`, kill, true);
+      await this.#step(`move node 3 to the ${release} release`, () => cluster.replace(3, release));
+    };
+    await moveAll('previous');
+    await this.#useNewGroup('use the new group after the rollback', 3);
+    await moveAll('current');
     await this.#step('audit', () => this.#audit());
   }
 
@@ -162,26 +141,19 @@ class Upgrade {
     }
   }
 
-  async #upgrade(id: number, signal?: 'SIGKILL'): Promise<void> {
-    await this.#cluster.stop(id, signal);
+  async #upgrade(id: number): Promise<void> {
+    await this.#cluster.stop(id);
     this.#cluster.saveState(id);
     await this.#cluster.start(id, 'current');
   }
 
-  /** A node builds a snapshot when it stops, so the entries of the old version to replay are written while it is down. */
+  /** A node builds a snapshot when it stops, so the entries to replay begin where the last node has stopped. */
   async #upgradeLast(): Promise<ReplayStart> {
     const cluster = this.#cluster;
     await cluster.stop(3);
     cluster.saveState(3);
     const start = { writeId: cluster.writeCount, index: (await cluster.logOf(3)).lastIndex };
-    await cluster.check();
-    this.#oldIds = [...cluster.results.keys()];
     await cluster.start(3, 'current');
-    await retry(() => assert.match(cluster.output, ACTIVATION));
-    for (const id of cluster.serving.keys()) {
-      await retry(() => assert.equal(cluster.versionOf(id), NEW_VERSION));
-    }
-    this.#firstNewId = cluster.writeCount;
     return start;
   }
 
@@ -189,7 +161,7 @@ class Upgrade {
   async #killAll(start: ReplayStart): Promise<void> {
     const cluster = this.#cluster;
     const ids = [...cluster.serving.keys()];
-    const { writes, audits } = await this.#audit();
+    const writes = await this.#audit();
     await Promise.all(ids.map((id) => cluster.stop(id, 'SIGKILL')));
     for (const id of ids) {
       cluster.revertState(id);
@@ -199,38 +171,26 @@ class Upgrade {
     }
     cluster.keepsLog = false;
     await Promise.all(ids.map((id) => cluster.start(id, 'current')));
-    const [oldIds = [], newIds = []] = [writes.old, writes.new].map((all) =>
-      throwing(all).filter((id) => id >= start.writeId),
-    );
-    assert.ok(oldIds.length > 0 && newIds.length > 0, 'the log lacks commands that threw');
-    // This includes the writes during the activation, which may have either result.
-    const keptIn = ({ kept }: Audit): unknown => notFound(throwing(writes.all), kept ?? []);
-    for (const audit of [...audits, ...(await this.#audit()).audits]) {
-      assert.deepEqual(keptIn(audit), keptIn(audits[0] ?? {}), 'the nodes or their replays have different results');
-    }
+    const expected = throwing(writes).filter((id) => id >= start.writeId);
+    assert.ok(expected.length > 0, 'the log lacks commands that threw');
+    await this.#audit();
     for (const id of PRODUCTS_WITH_COMMANDS.includes(this.#product) ? ids : []) {
       const { thrown = [] } = await cluster.member(id).call<Audit>('audit');
-      assert.deepEqual(notFound([...oldIds, ...newIds], thrown), [], `node ${id} has not replayed commands that threw`);
-      console.log(
-        `${this.#product}: node ${id} replayed ${oldIds.length} old and ${newIds.length} new commands that threw`,
-      );
+      assert.deepEqual(notFound(expected, thrown), [], `node ${id} has not replayed commands that threw`);
     }
   }
 
-  /** Repeats the keyed writes so far, waits for their timers and effects, and checks the replica of each node. */
-  async #audit(): Promise<{ writes: Acknowledged; audits: readonly Audit[] }> {
+  /**
+   * Repeats the keyed writes so far, waits for their timers and effects, and checks the replica of each node.
+   * @returns The IDs of the acknowledged writes.
+   */
+  async #audit(): Promise<readonly number[]> {
     const cluster = this.#cluster;
     const product = this.#product;
     const all = [...cluster.results.keys()];
-    const writes = { all, old: this.#oldIds ?? all, new: all.filter((id) => id >= this.#firstNewId) };
     const keyCount = PRODUCTS_WITH_KEYS.includes(product) ? await cluster.repeatKeyed() : 0;
-    const audits: Audit[] = [];
     for (const [id, member] of cluster.serving) {
-      await retry(async () => {
-        const audit = await member.call<Audit>('audit');
-        checkAudit(`node ${id}`, audit, writes, PRODUCTS_IN_MEMORY.includes(product));
-        audits.push(audit);
-      });
+      await retry(async () => checkAudit(`node ${id}`, await member.call<Audit>('audit'), all));
     }
     const counts = [`${keyCount} keys repeated`];
     if (product !== 'sqlite') {
@@ -239,10 +199,10 @@ class Upgrade {
     if (PRODUCTS_WITH_COMMANDS.includes(product)) {
       const attempts = readFileSync(cluster.effectsFile, 'utf8').trim().split('\n');
       counts.push(`${checkEffects(attempts, all)} effects repeated`);
-      counts.push(`${throwing(writes.old).length} old and ${throwing(writes.new).length} new commands that threw`);
+      counts.push(`${throwing(all).length} commands that threw`);
     }
     console.log(`${product}: ${counts.join(', ')}`);
-    return { writes, audits };
+    return all;
   }
 
   /** Runs a step, and checks the states. Only a step that kills or corrupts a node may make writes fail. */
@@ -342,13 +302,6 @@ class Upgrade {
     }
   }
 
-  /** Node 3 stays on the previous release, which keeps the cluster version from rising. */
-  async #rollBack(): Promise<void> {
-    for (const id of [1, 2]) {
-      await this.#cluster.replace(id, 'previous');
-    }
-  }
-
   /** Makes the `count`th write to a group that the load does not use. Every host must then have all those writes. */
   async #useNewGroup(step: string, count: number): Promise<void> {
     const write = async (): Promise<void> => {
@@ -363,20 +316,10 @@ class Upgrade {
     }
   }
 
-  /** The previous release must refuse the node's directory, and leave it usable. */
-  async #refuseRollback(id: number): Promise<void> {
-    const cluster = this.#cluster;
-    await cluster.stop(id);
-    await expectRefusal(cluster.launch(id, 'previous'));
-    await cluster.start(id, 'current');
-  }
-
   async #restoreNewBackup(): Promise<void> {
     const restore = await this.#backUp('after');
     await restore('current');
-    if (PRODUCTS_WITH_VERSIONED_BACKUPS.includes(this.#product)) {
-      await restore('previous', { isRefused: true });
-    }
+    await restore('previous');
   }
 
   async #join(release: Release): Promise<number> {
@@ -385,7 +328,7 @@ class Upgrade {
     const id = this.#lastId;
     // Like etcd, zlayer-etcd refuses a new member until the others have been connected for five seconds.
     await retry(() => cluster.member(2).call('announce', cluster.addressOf(id)));
-    await cluster.start(id, release, release === 'current' && this.#oldIds === null ? PLAIN_TOKEN : {});
+    await cluster.start(id, release);
     return id;
   }
 
@@ -443,21 +386,18 @@ class Upgrade {
   }
 
   /** Makes a backup, and returns a function that restores it as a cluster of one node and checks that. */
-  async #backUp(name: string): Promise<(release: Release, expected?: { isRefused: boolean }) => Promise<void>> {
+  async #backUp(name: string): Promise<(release: Release) => Promise<void>> {
     const cluster = this.#cluster;
     const restoreFrom = join(cluster.folder, `backup-${name}`);
     const asOfMs = Date.now();
     await cluster.member(1).call('list');
     await cluster.member(1).call('backUp', restoreFrom);
-    return async (release, expected) => {
+    return async (release) => {
       this.#lastId += 1;
       const address = cluster.addressOf(this.#lastId);
       // The timers of a backup fire again, and their effects get new keys.
       const settings = { id: 1, peers: [address], join: false, restoreFrom, effectsFile: `${restoreFrom}-effects` };
       const member = cluster.launch(this.#lastId, release, settings);
-      if (expected?.isRefused === true) {
-        return await expectRefusal(member);
-      }
       await member.whenPrinted(/^started$/m);
       cluster.ledger.check(`the backup from ${name}`, await member.call('list'), asOfMs);
       await member.kill();

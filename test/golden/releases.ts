@@ -5,7 +5,7 @@ import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { extractSync } from 'tar';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { watchVersions } from '../../packages/consensus/test/support/previous-release.ts';
+import { watchVersions } from '../../packages/consensus/test/support/cluster-versions.ts';
 
 export const RELEASE_NAME: RegExp = /^\d+\.\d+\.\d+$/;
 

@@ -40,12 +40,10 @@ function beginTransfer(address: string, token: string = AUTH_TOKEN): Promise<Inc
   });
 }
 
-/** Starts a server with the status of a node of release 0.9.0, and returns the options that reach it. */
+/** Starts a server with the status of a node, and returns the options that reach it. */
 async function mockNode(t: TestContext, status: object, onBackup: (response: ServerResponse) => void) {
   const server = createServer(({ url }, response) =>
-    url === '/raft/status'
-      ? response.end(JSON.stringify({ ...status, clusterVersion: undefined }))
-      : onBackup(response),
+    url === '/raft/status' ? response.end(JSON.stringify(status)) : onBackup(response),
   );
   t.after(() => closeServer(server));
   return ['--url', await listen(server)];
@@ -197,15 +195,11 @@ describe('backup without a directory', () => {
     assert.deepEqual(readdirSync(folder), ['backup', `other-${partial}`]);
   });
 
-  test('beside release 0.9.0, names the command that works, and status shows the cluster version', async (t) => {
-    const { as, folder } = await startAppCluster(t, 1);
+  test('status shows the cluster version', async (t) => {
+    const { as } = await startAppCluster(t, 1);
     const status = JSON.parse((await runCommand(['status', '--json', ...as('monitor')])).output);
     assert.equal(status.clusterVersion, 7);
     assert.match((await runCommand(['status', ...as('monitor')])).output, /^cluster version 7$/m);
-    const old = await mockNode(t, status, (response) => response.writeHead(404).end());
-    assert.match((await runCommand(['status', ...old])).output, /^cluster version 6$/m);
-    const { errors } = await runCommand(['backup', '--to', join(folder, 'backup'), ...old]);
-    assert.match(errors, /:\d+: a node of release 0\.9\.0 cannot send a backup.*pass its data directory/);
   });
 });
 

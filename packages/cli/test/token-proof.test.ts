@@ -1,4 +1,4 @@
-/** The command line proves its token, and sends it only where a node of release 0.9.0 may get it. */
+/** The command line proves its token, and never sends it. */
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
@@ -9,7 +9,7 @@ import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../test/support/real-time.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import {
-  asOldRelease,
+  asBearerOnly,
   pretendServersRemote,
   serveFor,
   startBalancer,
@@ -80,26 +80,10 @@ test('a server that proves nothing gets neither the token nor an action', async 
   assert.ok(!JSON.stringify(balancer.seen).includes(TOKEN));
 });
 
-test('a node of release 0.9.0 gets the token on loopback, and elsewhere only with --allow-plain-token', async (t) => {
-  const old = Object.assign(await startBalancer(t, [await start(t)]), { alter: asOldRelease });
-  assert.equal((await run('snapshot', old.addr)).code, 0);
-  pretendServersRemote(t);
-  const { length } = old.seen;
+test('a server that asks for a bearer token does not get it, even on loopback', async (t) => {
+  const server = Object.assign(await startBalancer(t, [await start(t)]), { alter: asBearerOnly });
   for (const words of ['snapshot', 'groups list']) {
-    assert.match((await run(words, old.addr)).errors, /release 0\.9\.0.*--allow-plain-token/);
+    assert.notEqual((await run(words, server.addr)).code, 0);
   }
-  assert.ok(!JSON.stringify(old.seen.slice(length)).includes(TOKEN));
-  assert.equal((await run('snapshot --allow-plain-token', old.addr)).code, 0);
-  assert.doesNotMatch((await run('groups list --allow-plain-token', old.addr)).errors, /did not prove|unknown option/);
-});
-
-test("status names the flag if only the leader runs release 0.9.0, instead of showing a follower's view", async (t) => {
-  const old = Object.assign(await startBalancer(t, [await start(t)]), { alter: asOldRelease });
-  const follower = await startBalancer(t, [await start(t)]);
-  follower.alterResponse = (body) => {
-    const status = JSON.stringify({ nodeId: 2, leader: { id: 1, address: old.addr } });
-    return Buffer.from(status.padEnd(body.byteLength));
-  };
-  pretendServersRemote(t);
-  assert.match((await run('status --check', follower.addr)).errors, /--allow-plain-token/);
+  assert.ok(server.seen.length > 0 && !JSON.stringify(server.seen).includes(TOKEN));
 });

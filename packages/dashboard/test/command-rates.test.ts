@@ -10,7 +10,7 @@ function used(name: string, ok: number, totalMs: number, calls: Partial<CommandU
   return { name, kind: null, calls: { ok, rejected: 0, failed: 0, repeated: 0, ...calls }, totalMs, maxMs: 0 };
 }
 
-/** A line of a follower. Its leader reports no commands, like a node of the previous release. */
+/** A line of a follower. Its leader reports no commands. */
 function lineAt(seconds: number, commands: CommandUsage[], own: Partial<ClusterStatus> = {}): StatusUpdate {
   const update = updateOf([{}], { term: own.term ?? 1 });
   const usage = { commands, watchCount: 0, keyCount: 0 };
@@ -24,7 +24,7 @@ function rowsAfter(...streams: readonly (readonly StatusUpdate[])[]): readonly C
       watched = accumulate(watched, line, index === 0);
     }
   }
-  return rowsOf(watched?.latest.status.usage?.commands ?? [], watched?.intervals ?? []);
+  return rowsOf(watched?.latest.status.usage.commands ?? [], watched?.intervals ?? []);
 }
 
 const rateAfter = (...streams: readonly (readonly StatusUpdate[])[]) => rowsAfter(...streams)[0]?.perSecond;

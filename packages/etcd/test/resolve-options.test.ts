@@ -3,7 +3,6 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
-import { readFlags } from '../src/cli/flags.ts';
 import { withAutoTls } from '../src/start/auto-tls.ts';
 import { resolveOptions } from '../src/start/resolve-options.ts';
 import type { EtcdOptions } from '../src/wire/options.ts';
@@ -14,11 +13,6 @@ test("uses etcd's defaults", () => {
   assert.equal(times.requestMs, 7000);
   assert.deepEqual([node.address, node.peers, node.directory], ['localhost:2380', ['localhost:2380'], 'default.etcd']);
   assert.deepEqual(clientPorts, [{ endpoint: { host: 'localhost', port: 2379 }, allowedHosts: [] }]);
-});
-
-test('passes --allow-plain-token on to the node', () => {
-  const { options } = readFlags(['--allow-plain-token'], {});
-  assert.equal(resolveOptions(options).node.allowPlainToken, true);
 });
 
 test('rejects insecure and inconsistent options', () => {

@@ -2,14 +2,12 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { handleOf } from 'zlayer-consensus/extension';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { watchVersions } from '../../consensus/test/support/previous-release.ts';
-import { besideOldHosts } from './support/old-hosts.ts';
+import { omitDueUpgrades, watchVersions } from '../../consensus/test/support/cluster-versions.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 /** `versionOf` returns the cluster version at which all replicas, in all replays, have applied a `note`. */
-async function start(t: TestContext, old: Set<number>, hibernateAfterMs = 5000) {
+async function start(t: TestContext, hibernateAfterMs = 5000) {
   let current = 0;
   const seen = new Map<string, Set<number>>();
   const { apply } = MemStateMachine.prototype;
@@ -30,46 +28,37 @@ async function start(t: TestContext, old: Set<number>, hibernateAfterMs = 5000) 
   const call = effect({ timeoutMs: 600_000, run: () => response.promise, onResult });
   const emit = command({ run: (_state, _input: undefined, context) => void context.emit(call, undefined) });
   const notes = define({ commands: { note, noteLater, emit }, internalCommands: { onResult }, effects: { call } });
-  const hosts = await TestHosts.start({ kinds: { notes }, hibernateAfterMs, makeTransport: besideOldHosts(old) });
+  const hosts = await TestHosts.start({ kinds: { notes }, hibernateAfterMs });
   const commandsOf = (key: string) => hosts.host(1).group('notes', key).commands;
   const versionOf = (name: string): number[] => [...(seen.get(name) ?? [])];
   const write = async (key: string, name: string): Promise<number[]> => {
     await hosts.run(commandsOf(key).note(name));
     return versionOf(name);
   };
-  const upgrade = async (): Promise<void> => {
-    old.clear();
-    const hasRisen = (): boolean =>
-      hosts.running.every(({ parts }) => handleOf(parts.node).clusterVersion.active === 7);
-    await hosts.until(hasRisen, 'cluster version 7');
-  };
-  return { hosts, commandsOf, versionOf, write, upgrade, respond: response.resolve };
+  return { hosts, commandsOf, versionOf, write, respond: response.resolve };
 }
 
 test('a group of a new cluster has version 7 from its first request, and after it has woken', async (t) => {
-  const { hosts, write } = await start(t, new Set());
+  const { hosts, write } = await start(t);
   assert.deepEqual(await write('a', 'first'), [7]);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.deepEqual(await write('a', 'woken'), [7]);
 });
 
-test('a group that is created beside hosts of the previous release gets no upgrade until they are gone', async (t) => {
-  const { hosts, write, upgrade, versionOf } = await start(t, new Set([2, 3]));
+test('a hibernating group whose log lacks version 7 gets it when it wakes', async (t) => {
+  const upgrade = omitDueUpgrades(t);
+  const { hosts, write, versionOf } = await start(t);
   assert.deepEqual(await write('a', 'first'), [1]);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
-  assert.equal(hosts.host(1).parts.node.raft.runtime.stateMachine.clusterVersion, 6);
-  assert.deepEqual([await write('a', 'woken'), await write('b', 'later')], [[1], [1]]);
-  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
-  await upgrade();
-  assert.equal(hosts.awakeCount, 0);
-  assert.deepEqual([await write('a', 'upgraded'), await write('c', 'new')], [[7], [7]]);
-  assert.deepEqual(versionOf('first'), [1]);
+  upgrade();
+  assert.deepEqual([await write('a', 'upgraded'), versionOf('first')], [[7], [1]]);
 });
 
 test('an awake group gets version 7 before its next request, and replays earlier ones by their rules', async (t) => {
-  const { hosts, write, upgrade, versionOf } = await start(t, new Set([2, 3]), 3_600_000);
+  const upgrade = omitDueUpgrades(t);
+  const { hosts, write, versionOf } = await start(t, 3_600_000);
   await write('a', 'before');
-  await upgrade();
+  upgrade();
   assert.deepEqual(await write('a', 'after'), [7]);
   for (const id of hosts.ids) {
     hosts.crash(id, false);
@@ -79,18 +68,20 @@ test('an awake group gets version 7 before its next request, and replays earlier
 });
 
 test('the command of a timer that wakes its group has version 7', async (t) => {
-  const { hosts, commandsOf, upgrade, versionOf } = await start(t, new Set([2, 3]));
+  const upgrade = omitDueUpgrades(t);
+  const { hosts, commandsOf, versionOf } = await start(t);
   await hosts.run(commandsOf('a').noteLater('timer'));
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
-  await upgrade();
+  upgrade();
   await hosts.until(() => versionOf('timer').length > 0, 'the timer');
   assert.deepEqual(versionOf('timer'), [7]);
 });
 
 test('the outcome of an effect that began before the upgrade has version 7', async (t) => {
-  const { hosts, commandsOf, upgrade, versionOf, respond } = await start(t, new Set([2, 3]));
+  const upgrade = omitDueUpgrades(t);
+  const { hosts, commandsOf, versionOf, respond } = await start(t);
   await hosts.run(commandsOf('a').emit());
-  await upgrade();
+  upgrade();
   respond();
   await hosts.until(() => versionOf('outcome').length > 0, 'the outcome');
   assert.deepEqual(versionOf('outcome'), [7]);

@@ -5,7 +5,6 @@ import { test } from 'node:test';
 import { clusterStatus } from '../../consensus/src/node/service/cluster-status.ts';
 import { Router } from '../src/routing/router.ts';
 import { WAKE } from '../src/upkeep/maintenance.ts';
-import { besideOldHosts } from './support/old-hosts.ts';
 import { release, type Shops, start } from './support/releases.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
@@ -133,13 +132,6 @@ test('canStop of a host, which cannot see the replicas of groups, names drain', 
     assert.throws(() => node.canStop(2), { code: 'MEMBERSHIP', message: /node\.drain\(\) on host 2.*can-stop/ });
     assert.ok(clusterStatus(parts.node.raft).members.every(({ canStop }) => canStop === null));
   }
-});
-
-test('beside hosts of the previous release, the report of a host has no field that they would reject', async () => {
-  const hosts = await TestHosts.start({ ...RIGHT, makeTransport: besideOldHosts(new Set([2, 3])) });
-  await hosts.run(hosts.host(1).group('shop', 'a').propose('x'));
-  assert.ok(!('hasDifferingReplay' in hosts.host(1).parts.stops.report()));
-  await hosts.run(hosts.host(1).node.drain());
 });
 
 test('the leader task of a host outlasts the writes of its groups, and ends before that of the next leader', async () => {

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from 'zlayer-consensus';
-import { handleOf } from 'zlayer-consensus/extension';
 import { replicaIdOf } from '../src/catalogue/catalogue-state.ts';
 import { nameHashOf } from '../src/catalogue/names.ts';
 import { restoreGroups } from '../src/client/restore-groups.ts';
@@ -12,8 +11,7 @@ import { REPLICA_PROGRESS } from '../src/replicas/progress.ts';
 import { Replicas } from '../src/replicas/replicas.ts';
 import { REPLICA_POSITIONS } from '../src/upkeep/repair.ts';
 import { list } from './support/kinds.ts';
-import { besideOldHosts } from './support/old-hosts.ts';
-import { copyVolumes, savedReplicas, startAll, stopAll } from './support/reverts.ts';
+import { copyVolumes, savedReplicas, startAll, stopAll, storeAsVersion6 } from './support/reverts.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 type Hosts = TestHosts<{ list: typeof list }>;
@@ -21,10 +19,9 @@ type Hosts = TestHosts<{ list: typeof list }>;
 const LIMIT = { timeoutMs: 5000 };
 const hashOf = (key: string): number => nameHashOf({ kind: 'list', key });
 const keysOf = (name: string, length: number): string[] => Array.from({ length }, (_, index) => `${name}${index}`);
-const nodeOf = (hosts: Hosts, id: NodeId) => handleOf(hosts.host(id).parts.node);
 
-function start(old: Set<NodeId> = new Set()): Promise<Hosts> {
-  return TestHosts.start({ kinds: { list }, hibernateAfterMs: 500, makeTransport: besideOldHosts(old) });
+function start(): Promise<Hosts> {
+  return TestHosts.start({ kinds: { list }, hibernateAfterMs: 500 });
 }
 
 function recordOf(hosts: Hosts, id: NodeId, key: string) {
@@ -39,14 +36,15 @@ async function fill(hosts: Hosts, id: NodeId, keys: readonly string[]): Promise<
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
 }
 
-/** Host 3 is down, and stores `alice` under the ID that hosts 1 and 2 have given to `bob`. */
-async function withTwoHistories(old: Set<NodeId> = new Set()) {
-  const hosts = await start(old);
+/** Host 3 is down, and stores `alice`, in the formats of `version`, under the ID that hosts 1 and 2 have given to `bob`. */
+async function withTwoHistories(version = 7) {
+  const hosts = await start();
   await stopAll(hosts);
   const copies = hosts.ids.map((id) => copyVolumes(hosts, id));
-  old.clear();
   await startAll(hosts, hosts.ids);
-  await hosts.until(() => hosts.ids.every((id) => nodeOf(hosts, id).clusterVersion.active === 7), 'version 7');
+  if (version === 6) {
+    storeAsVersion6(hosts);
+  }
   await fill(hosts, 3, keysOf('alice', 6));
   const first = [...hosts.host(3).parts.catalogue.state.groups.values()];
   await stopAll(hosts);
@@ -67,42 +65,21 @@ test('the name hash and its stored form never change', () => {
   assert.deepEqual(['group-7', 'group-7/00000000000ff', null].map(nameHashIn), [undefined, 255, undefined]);
 });
 
-test('nothing has a hash before version 7, and then replicas adopt it without waking', async (t) => {
-  const old = new Set([2, 3]);
-  const hosts = await start(old);
-  const { node, replicas } = hosts.host(1).parts;
-  const propose = t.mock.method(node, 'propose');
-  const toSend = t.mock.method(replicas.network.nameHashes, 'toSend');
-  await fill(hosts, 1, ['a', 'deleted']);
-  await hosts.run(hosts.host(1).delete('list', 'deleted'));
+test('replicas that were stored at version 6 adopt their hash without waking', async () => {
+  const hosts = await start();
+  storeAsVersion6(hosts);
+  await fill(hosts, 1, ['a']);
   const { id } = recordOf(hosts, 1, 'a');
   const stored = () => hosts.running.map(({ parts }) => parts.log.summary(id)?.nameHash);
   assert.deepEqual(stored(), [undefined, undefined, undefined]);
-  assert.deepEqual(new Set(toSend.mock.calls.map(({ result }) => result)), new Set([undefined]));
-  assert.ok(propose.mock.calls.every((call) => !('nameHash' in call.arguments[0])));
   await stopAll(hosts);
   await startAll(hosts, hosts.ids);
-  await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.isRegistered), 'the registrations');
-  await hosts.advance(5000);
-  assert.deepEqual(stored(), [undefined, undefined, undefined]);
-  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
-
-  old.clear();
   await hosts.until(() => hosts.awakeCount > 0 || stored().every((hash) => hash === hashOf('a')), 'the hashes');
   assert.equal(hosts.awakeCount, 0);
   await stopAll(hosts);
   await startAll(hosts, hosts.ids);
   assert.deepEqual(stored(), [hashOf('a'), hashOf('a'), hashOf('a')]);
   assert.deepEqual(await hosts.run(hosts.host(2).group('list', 'a').query(null)), ['a']);
-});
-
-test('a host that has not learned of version 7 takes part in its groups', async (t) => {
-  const hosts = await start();
-  await fill(hosts, 1, ['a']);
-  t.mock.getter(nodeOf(hosts, 2).clusterVersion, 'active', () => 6);
-  await hosts.stop(3);
-  assert.equal(await hosts.run(hosts.host(2).group('list', 'a').propose('b')), 2);
-  assert.deepEqual(await hosts.run(hosts.host(1).group('list', 'a').query(null)), ['a', 'b']);
 });
 
 test('a host neither runs nor describes a replica for a caller that means another name, or names none', async () => {
@@ -127,7 +104,7 @@ test('a host neither runs nor describes a replica for a caller that means anothe
   for (const id of [other, unnamed]) {
     await assert.rejects(hosts.run(replicas.call(2, id, null, LIMIT)), { code: 'NOT_LEADER' });
   }
-  await assert.rejects(hosts.run(network.callHost(2, REPLICA_POSITIONS, [unnamed], LIMIT)), /version 7/);
+  await assert.rejects(hosts.run(network.callHost(2, REPLICA_POSITIONS, [unnamed], LIMIT)), /without the hash/);
   assert.equal(hosts.awakeCount, 0);
 });
 
@@ -164,11 +141,11 @@ test('a host whose catalogue is fenced serves no calls, until its catalogue is r
 });
 
 test('a replica from a history at version 6 does not adopt the hash of a group that was created at version 7', async () => {
-  const old = new Set([2, 3]);
-  const hosts = await start(old);
+  const hosts = await start();
   await stopAll(hosts);
   const early = hosts.ids.map((id) => copyVolumes(hosts, id));
   await startAll(hosts, hosts.ids);
+  storeAsVersion6(hosts);
   await fill(hosts, 3, keysOf('bob', 12));
   const bobIds = [...hosts.host(3).parts.log.groups()];
   await stopAll(hosts);
@@ -177,9 +154,7 @@ test('a replica from a history at version 6 does not adopt the hash of a group t
     revertCatalogue();
     revertGroups();
   }
-  old.clear();
   await startAll(hosts, hosts.ids);
-  await hosts.until(() => nodeOf(hosts, 1).clusterVersion.active === 7, 'version 7');
   await fill(hosts, 1, keysOf('alice', 20));
   const { groups } = hosts.host(1).parts.catalogue.state;
   const { id, key } = bobIds.flatMap((each) => groups.get(each) ?? [])[0] ?? assert.fail('no ID was reused');
@@ -204,9 +179,8 @@ test('a foreign replica is checked again when its turn comes, so its replacement
 });
 
 for (const version of [6, 7]) {
-  test(`after a revert to version ${version}, old replicas are saved and replaced, and can be restored`, async () => {
-    const { hosts, id, alice, bob, firstIds, revert } = await withTwoHistories(new Set(version === 6 ? [2, 3] : []));
-    assert.equal(nodeOf(hosts, 1).clusterVersion.active, version);
+  test(`after a revert, old replicas of version ${version} are saved and replaced, and can be restored`, async () => {
+    const { hosts, id, alice, bob, firstIds, revert } = await withTwoHistories(version);
     revert?.();
     await startAll(hosts, [3]);
     const read = (key: string) => hosts.run(hosts.host(3).group('list', key).query(null, { consistency: 'stale' }));
@@ -221,7 +195,9 @@ for (const version of [6, 7]) {
     assert.deepEqual(new Set(saved.keys()), new Set(firstIds));
     const deps = hosts.connectForBackups(hosts.ids, hosts.machine(3).groupsDisk);
     const restore = (options: object) => hosts.run(restoreGroups(deps, { directory: saved.get(id) ?? '', ...options }));
-    for (const options of [{}, { kind: 'list', key: bob, replace: true }]) {
+    // Without a hash, any single name may be the right one.
+    const wrongNames = version === 6 ? [] : [{ kind: 'list', key: bob, replace: true }];
+    for (const options of [{}, ...wrongNames]) {
       await assert.rejects(restore(options), { code: 'NO_GROUP', message: /give the kind and the key/ });
     }
     await restore({ kind: 'list', key: alice });

@@ -29,7 +29,6 @@ class TwoHosts {
     };
     return new SharedNetwork({
       nodeId: id,
-      clusterVersion: { active: 7, protocolOf: () => 7 },
       clock: this.time,
       timers: this.time,
       closing: new AbortController().signal,

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
 import { prometheusText } from '../../consensus/src/operations/prometheus-text.ts';
-import { besideOldHosts } from './support/old-hosts.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 type Flaw = 'no timer handler' | 'no effect handler' | 'migration' | 'full';
@@ -104,30 +103,27 @@ for (const [flaw, reason, max] of [
   });
 }
 
-for (const isBesideOld of [false, true]) {
-  test(`a timer that cannot fire is ${isBesideOld ? 'not reported to the previous release' : 'named'}`, async () => {
-    const { command, define } = appBuilder(() => ({}));
-    const ring = command({ nextTime: () => assert.fail('no such zone'), run: () => undefined });
-    const arm = command({
-      run: (_state, _input, { schedule }) => schedule('daily', ring, undefined, { recurring: true }),
-    });
-    const kinds = { alarm: define({ commands: { arm }, internalCommands: { ring } }) };
-    const makeTransport = besideOldHosts(new Set(isBesideOld ? [2, 3] : []));
-    const hosts = await TestHosts.start({ kinds, hibernateAfterMs: 500, makeTransport });
-    const group = hosts.host(1).group('alarm', 'a');
-    const findings = async () => {
-      const { groups } = await hosts.run(hosts.host(1).status());
-      const { reasons } = hosts.host(1).node.health();
-      return [groups?.stuck.map(({ failingTimer }) => failingTimer), reasons.map(({ code }) => code)];
-    };
-    await hosts.run(group.commands.arm());
-    await hosts.advance(3000);
-    for (let second = 0; second < 12; second += 1) {
-      assert.deepEqual(await findings(), isBesideOld ? [[], []] : [['daily'], ['TIMER_FAILS']]);
-      await hosts.advance(1000);
-    }
-    await hosts.run(group.timers.cancel('daily'));
-    await hosts.advance(3000);
-    assert.deepEqual(await findings(), [[], []]);
+test('a timer that cannot fire is named', async () => {
+  const { command, define } = appBuilder(() => ({}));
+  const ring = command({ nextTime: () => assert.fail('no such zone'), run: () => undefined });
+  const arm = command({
+    run: (_state, _input, { schedule }) => schedule('daily', ring, undefined, { recurring: true }),
   });
-}
+  const kinds = { alarm: define({ commands: { arm }, internalCommands: { ring } }) };
+  const hosts = await TestHosts.start({ kinds, hibernateAfterMs: 500 });
+  const group = hosts.host(1).group('alarm', 'a');
+  const findings = async () => {
+    const { groups } = await hosts.run(hosts.host(1).status());
+    const { reasons } = hosts.host(1).node.health();
+    return [groups?.stuck.map(({ failingTimer }) => failingTimer), reasons.map(({ code }) => code)];
+  };
+  await hosts.run(group.commands.arm());
+  await hosts.advance(3000);
+  for (let second = 0; second < 12; second += 1) {
+    assert.deepEqual(await findings(), [['daily'], ['TIMER_FAILS']]);
+    await hosts.advance(1000);
+  }
+  await hosts.run(group.timers.cancel('daily'));
+  await hosts.advance(3000);
+  assert.deepEqual(await findings(), [[], []]);
+});

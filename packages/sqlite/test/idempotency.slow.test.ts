@@ -47,33 +47,24 @@ test('a tenant keeps a young id, and compares its values', async (t) => {
 
 const skip = skipUnless(hasCommit(RELEASE_0_9_0), 'the full git history');
 
-test("this release and 0.9.0 recognize each other's IDs, also after a rollback", { skip }, async (t) => {
+test('recognizes the IDs that 0.9.0 has stored, and stores more', { skip }, async (t) => {
   const old: { openDatabaseOn: typeof openDatabaseOn } = await import(
     `${extractRelease(RELEASE_0_9_0, ['sqlite'])}/sqlite/src/open-database.ts`
   );
-  const [peers, root] = [await freeAddresses(2), temporaryDirectory()];
-  const start = async (open: typeof openDatabaseOn, id: number): Promise<BaseDatabase> => {
-    const node = { id, address: peers[id - 1] ?? '', peers, directory: `${root}/${id}`, signal: t.signal };
+  const [peers, directory] = [await freeAddresses(1), temporaryDirectory()];
+  const start = async (open: typeof openDatabaseOn): Promise<BaseDatabase> => {
+    const node = { id: 1, address: peers[0] ?? '', peers, directory, signal: t.signal };
     const config = { ...CONFIG, proposeTimeoutMs: 60_000 };
     const database = await open('application', { ...node, config, logger: SILENT, migrations: MIGRATIONS });
     t.after(() => database.close());
     return database;
   };
-  const results = new Map<string, unknown>();
-  const addAndRetry = async (id: string, writer: BaseDatabase, other: BaseDatabase): Promise<void> => {
-    results.set(id, await insert(writer, id));
-    for (const [known, result] of results) {
-      assert.deepEqual([await insert(writer, known), await insert(other, known)], [result, result]);
-    }
-    assert.deepEqual(await other.read(textsOf), [...results.keys()]);
-  };
-  const [first, second] = await Promise.all([start(old.openDatabaseOn, 1), start(old.openDatabaseOn, 2)]);
-  await addAndRetry('before', first, second);
-  await second.close();
-  const upgraded = await start(openDatabaseOn, 2);
-  await addAndRetry('new', upgraded, first);
-  await addAndRetry('old', first, upgraded);
-  await assert.rejects(insert(upgraded, 'new', 'other'), OTHER_VALUES);
-  await upgraded.close();
-  await addAndRetry('rolled back', await start(old.openDatabaseOn, 2), first);
+  const earlier = await start(old.openDatabaseOn);
+  const before = await insert(earlier, 'before');
+  await earlier.close();
+  const upgraded = await start(openDatabaseOn);
+  const after = await insert(upgraded, 'after');
+  assert.deepEqual([await insert(upgraded, 'before'), await insert(upgraded, 'after')], [before, after]);
+  await assert.rejects(insert(upgraded, 'after', 'other'), OTHER_VALUES);
+  assert.deepEqual(await upgraded.read(textsOf), ['before', 'after']);
 });

@@ -40,8 +40,6 @@ for (const [name, start] of Object.entries({ node: startNodes, tenant: startTena
     const waiting = waiter.once('credit', run, { takeoverMs: 1 });
     await until(() => checks.mock.callCount() > 6 || run.mock.callCount() > 0, 'several checks');
     assert.equal(run.mock.callCount(), 0);
-    // A waiting node of 0.9.0 looks only at this counter.
-    assert.ok(Number(waiter.prepare('SELECT beat FROM zlayer_once').pluck().get()) > 0);
     await stopOwner();
     assert.equal(await waiting, true);
   });

@@ -7,12 +7,12 @@
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { type Kind, type MemoryCalls, memoryKind } from '../../../packages/groups/src/index.ts';
-import { besideOldHosts } from '../../../packages/groups/test/support/old-hosts.ts';
 import {
   copyVolumes,
   savedReplicas,
   startAll,
   stopAll,
+  storeAsVersion6,
   type Volumes,
 } from '../../../packages/groups/test/support/reverts.ts';
 import { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
@@ -40,7 +40,7 @@ const REPAIR_LIMIT_MS = 60_000;
 
 const SITUATIONS = [
   'ID given to another key',
-  'reverted to cluster version 6',
+  'stored at cluster version 6',
   'returned with the first history',
   'led with the first history',
   'returned with an old catalogue',
@@ -53,18 +53,16 @@ export async function runRevertSeed(options: SimOptions): Promise<SimResult> {
   const random = new SeededRandom(`revert-seed-${options.seed}`);
   let nowMs = (): number => 0;
   const faults = new ScriptedFaults(options.schedule, () => nowMs());
-  const oldHosts = new Set<NodeId>(faults.occurs('old hosts', random.chance(0.4)) ? [2, 3] : []);
   const hosts = await TestHosts.start({
     kinds: cartKinds((key, items) => run.checkKey(key, items, 'a replica')),
     seed: options.seed,
     hostCount: random.pick([3, 3, 4]),
     hibernateAfterMs: random.pick([50, 300]),
     config: CONFIG,
-    makeTransport: besideOldHosts(oldHosts),
   });
   nowMs = () => hosts.nowMs;
   const run: RevertRun = new RevertRun(options, hosts, random, faults);
-  return await run.run(() => oldHosts.clear());
+  return await run.run();
 }
 
 /** `onItems` is called with the state of a replica after each request and query. */
@@ -125,12 +123,10 @@ class RevertRun {
     }
   }
 
-  /** @param endRollout - Lets the cluster reach version 7, if it is not there yet. */
-  async run(endRollout: () => void): Promise<SimResult> {
+  async run(): Promise<SimResult> {
     const hosts = this.#hosts;
     await stopAll(hosts);
     const copies = new Map(hosts.ids.map((id) => [id, copyVolumes(hosts, id)]));
-    endRollout();
     const oldIds = await this.#firstHistory();
     const stored = [...hosts.host(this.#kept).parts.log.groups()];
     await stopAll(hosts);
@@ -152,14 +148,17 @@ class RevertRun {
     });
   }
 
-  /** Resolves with the IDs of its groups. Some may be created before cluster version 7. */
+  /** Resolves with the IDs of its groups. */
   async #firstHistory(): Promise<number[]> {
     const hosts = this.#hosts;
     await startAll(hosts, hosts.ids);
+    if (this.#faults.occurs('data of version 6', this.#random.chance(0.4))) {
+      this.#situations.count('stored at cluster version 6');
+      storeAsVersion6(hosts);
+    }
     for (const key of [...this.#oldKeys, ...this.#oldKeys]) {
       await hosts.run(this.#call(this.#kept, key, 'write'));
     }
-    await hosts.until(() => hosts.ids.every((id) => this.#versionOf(id) >= 7), 'cluster version 7');
     await this.#raiseTerm(hosts.ids);
     await hosts.advance(this.#random.pick([300, 1000]));
     return [...hosts.host(this.#kept).parts.catalogue.state.groups.keys()];
@@ -182,7 +181,6 @@ class RevertRun {
     await hosts.advance(this.#random.pick([0, 1000]));
     const reused = oldIds.filter((id) => hosts.host(1).parts.catalogue.state.groups.has(id));
     this.#situations.count('ID given to another key', reused.length > 0);
-    this.#situations.count('reverted to cluster version 6', this.#versionOf(1) < 7);
     return reused;
   }
 
@@ -358,10 +356,6 @@ class RevertRun {
       .filter(({ id }) => id !== this.#kept)
       .filter(({ parts: { log } }) => groups.some((id) => log.summary(id)?.hasLossMark))
       .map(({ id }) => id);
-  }
-
-  #versionOf(id: NodeId): number {
-    return this.#hosts.host(id).parts.node.raft.runtime.clusterVersion.active;
   }
 
   #onError(action: string, error: unknown): null {

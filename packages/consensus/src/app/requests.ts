@@ -41,7 +41,7 @@ export interface Idempotency extends KeyLimits {
   readonly fingerprint: string;
   /** Stores this key and all later ones in the order of their age. */
   readonly evictsByAge?: true;
-  /** Only records the time in `key-clock.ts`, and does not run the request's command. It needs cluster version 7. */
+  /** Only records the time in `key-clock.ts`, and does not run the request's command. */
   readonly isClockTick?: true;
 }
 

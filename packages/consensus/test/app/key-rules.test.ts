@@ -68,16 +68,6 @@ test('before cluster version 7, a request is applied as by release 0.9.0, which 
   assert.deepEqual(tables.get(KEYS_BY_AGE, 'a')?.expiresMs, 3 * DAY_MS);
 });
 
-test('before cluster version 7, the requests of a full room evict no young key either', async () => {
-  const { log, room, call, fill } = await openReplica({ heapLimitBytes: 100_000 });
-  log.clusterVersion = 6;
-  const count = fill('a');
-  log.timeMs = HOUR_MS;
-  assert.equal(fill('b'), count);
-  assert.equal(call('b/   0'), false);
-  assert.equal(room.admit('b/   0').maxKeys, count + 100_000);
-});
-
 for (const [table, limits] of [
   [KEYS, OLD_LIMITS],
   [KEYS_BY_AGE, { ...OLD_LIMITS, evictsByAge: true }],

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startTestCluster } from '../../../testing/src/cluster/test-cluster.ts';
 import { appBuilder } from '../../src/app/builder.ts';
-import { ProtocolError } from '../../src/base/errors.ts';
 import { handleOf } from '../../src/node/handles/node-handle.ts';
 
 const HOUR_MS = 3_600_000;
@@ -44,11 +43,6 @@ test('the time follows a jump of all clocks, which the log holds back', async ()
   assert.deepEqual(await measure(leader, ...followers), [0, 0, 0]);
 });
 
-test('there is nothing to compare with on the only voter, and under a leader of an earlier release', async (t) => {
+test('there is nothing to compare with on the only voter', async () => {
   assert.deepEqual(await (await start(1)).measure(1), ['none']);
-  const { cluster, leader, measure, followers } = await start(3);
-  t.mock.method(cluster.node(leader).raft.runtime.clusterTime, 'tell', () => {
-    throw new ProtocolError('unknown method "time"');
-  });
-  assert.deepEqual(await measure(...followers), ['none', 'none']);
 });

@@ -232,7 +232,7 @@ describe('a restore on one member of a healthy cluster', () => {
     await site.node(2).propose(PUT);
   });
 
-  test('stops a node that cannot authenticate most of its peers, as with nodes of release 0.9.0', async (t) => {
+  test('stops a node that cannot authenticate most of its peers', async (t) => {
     const site = await Site.prepare(t);
     await site.restore(4);
     const node = await site.open(4);

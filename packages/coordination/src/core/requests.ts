@@ -211,7 +211,7 @@ export interface RevokeRequest {
   readonly period?: number;
   /**
    * Revokes the lease only if it has no key. The leader sets this field for a hidden lease, so that the revocation fails
-   * if a put is applied first. Needs cluster version 7.
+   * if a put is applied first.
    */
   readonly ifUnused?: true;
   /** If the lease has more keys than this, their deletion is deferred: see `DeleteRequest`. Default `KEYS_PER_STEP`. */

@@ -57,7 +57,7 @@ export interface StuckWork {
   readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
   /** Why pending work cannot run; otherwise `null`. */
   readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
-  /** The key of a timer that the leader cannot fire. Only from cluster version 7. */
+  /** The key of a timer that the leader cannot fire. */
   readonly failingTimer?: string | undefined;
 }
 

@@ -7,16 +7,8 @@ import { ConsensusClient } from 'zlayer-consensus/client';
 import type { Authorize } from 'zlayer-consensus/ports';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { NodeProcess } from '../../../../test/support/node-process.ts';
-import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
-import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership.ts';
-import {
-  asOldRelease,
-  pretendServersRemote,
-  startBalancer,
-} from '../../../consensus/test/adapters/network/http/token-servers.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { Donor } from '../../src/node/copy/donor.ts';
-import { connectToDonors, hasOldFormat } from '../../src/node/copy/donor-clients.ts';
 import { InPlaceState } from '../../src/node/copy/in-place-state.ts';
 import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../../src/sql/sql.ts';
@@ -223,26 +215,6 @@ describe('the node of a database', () => {
     await assert.rejects(begin(clientAddress, authToken), { code: 'PERMISSION_DENIED' });
     assert.equal(handle.mock.callCount(), 0);
     assert.equal(await begin(address, authToken), 'served');
-  });
-
-  test('sends its token to a donor of release 0.9.0 only if it is told to, and knows its version at the start', async (t) => {
-    const [address = ''] = await freeAddresses(1);
-    const own = { authToken: 'the-token-of-the-nodes', directory: temporaryDirectory() };
-    assert.equal(await hasOldFormat(own.directory), true);
-    t.mock.method(Donor.prototype, 'handle', async () => 'served');
-    const database = await openAlone(t, { ...own, address, peers: [address] });
-    const old = Object.assign(await startBalancer(t, [address]), { alter: asOldRelease });
-    pretendServersRemote(t);
-    const begin = async (allowPlainToken: boolean): Promise<unknown> => {
-      const options = { ...own, id: 2, address: 'two:1', peers: [old.addr], allowPlainToken };
-      const [donor] = connectToDonors(options, NO_MEMBERSHIP.membership);
-      const request = { type: 'begin/1', atLeast: 0, nodeId: 2, instanceId: 'two' } as const;
-      return await donor?.call(request, { timeoutMs: 60_000, signal: t.signal }).finally(() => donor.close?.());
-    };
-    await assert.rejects(begin(false), { message: /allowPlainToken/ });
-    assert.equal(await begin(true), 'served');
-    await database.close();
-    assert.equal(await hasOldFormat(own.directory), false);
   });
 
   test('runs on the application thread if asked to', async (t) => {

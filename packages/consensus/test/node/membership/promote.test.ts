@@ -1,7 +1,6 @@
 /** The action `promoteLearner`, which the dashboard uses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PROTOCOL_MIN } from '../../../src/base/ports/network.ts';
 import { addressOf, type KvNode, startCluster } from '../../support/cluster.ts';
 
 function promote(node: KvNode, id: number): Promise<unknown> {
@@ -38,10 +37,4 @@ test('waits for a learner to catch up, and refuses it if it is removed meanwhile
   assert.deepEqual(leader.learnerIds(), [4]);
   await leader.removeMember(4);
   await refused;
-});
-
-test('explains that a leader of the previous release lacks the action', async (t) => {
-  const follower = (await startCluster(t, { ids: [1, 2, 3], learners: [4] })).node(2);
-  t.mock.method(follower.raft.runtime.clusterVersion, 'protocolOf', () => PROTOCOL_MIN);
-  await assert.rejects(promote(follower, 4), /the leader, node 1, runs an older release: upgrade it first/);
 });

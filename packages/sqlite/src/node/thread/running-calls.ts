@@ -32,7 +32,7 @@ export class RunningCalls {
     return new Uint8Array(this.#releases.has(new TextDecoder().decode(body)) ? [1] : []);
   }
 
-  /** True if a member confirms that it runs the call. One that is unreachable, or lacks the method, does not. */
+  /** True if a member confirms that it runs the call. One that is unreachable does not. */
   async isRunning(node: NodeHandle, callId: string): Promise<boolean> {
     if (this.#releases.has(callId)) {
       return true;

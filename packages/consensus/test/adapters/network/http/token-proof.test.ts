@@ -1,4 +1,4 @@
-/** Nodes and clients prove their token, and send it only where a node of release 0.9.0 may get it. */
+/** Nodes and clients prove their token, and never send it. */
 import assert from 'node:assert/strict';
 import { createServer, type RequestListener } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
@@ -11,15 +11,11 @@ import { NONCES_MAX, ProofChecker, provedTokenId } from '../../../../src/adapter
 import { raftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { requestProof, toAuthorization, tokenIdOf } from '../../../../src/adapters/network/http/token-proof.ts';
 import { PING_METHOD } from '../../../../src/adapters/network/http/wire.ts';
-import { ConsensusError } from '../../../../src/base/errors.ts';
-import type { NetworkSettings } from '../../../../src/base/ports/network.ts';
-import { withTuning } from '../../../../src/base/tuning.ts';
-import { FakeTime } from '../../../support/fake-time.ts';
 import { serve } from './http-fixture.ts';
 import { startTcpProxy } from './proxies.ts';
 import { call, GOOD_HEADERS, headerLines, requestStream, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
-import { asOldRelease, type Balancer, pretendServersRemote, serveFor, startBalancer } from './token-servers.ts';
+import { asBearerOnly, type Balancer, pretendServersRemote, serveFor, startBalancer } from './token-servers.ts';
 
 const authToken = 'the-cluster-secret';
 const HELLO = toAuthorization([tokenIdOf(authToken), 'nonce']);
@@ -31,10 +27,10 @@ async function startNode(t: TestContext, nodeId = 2, options: RaftServiceOptions
   return { ...served, handler };
 }
 
-async function openNetwork(t: TestContext, options: HttpNetworkOptions = {}, settings: Partial<NetworkSettings> = {}) {
+async function openNetwork(t: TestContext, options: HttpNetworkOptions = {}) {
   const network = new HttpNetwork({ authToken, ...options });
   t.after(() => network.close());
-  await network.open(new RecordingHandler(1), settings);
+  await network.open(new RecordingHandler(1), {});
   const connect = (addr: string) => {
     const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, new RecordingEvents());
     const request = { method: PING_METHOD, body: new Uint8Array(0), timeoutMs: 60_000, isUrgent: true };
@@ -83,28 +79,19 @@ describe('the proof of a token', () => {
     }
   });
 
-  test('passes a balancer whose other nodes run release 0.9.0, or have not read the token yet', async (t) => {
-    const [current, old] = [await startNode(t), await startNode(t)];
+  test('passes a node behind a balancer that has not read the token yet', async (t) => {
     const behind = await startNode(t, 2, { authToken: 'the-previous-secret' });
-    const balancer = await startBalancer(t, [current.addr, old.addr, behind.addr]);
-    let count = 0;
-    balancer.alter = (passed, target) => {
-      count += 1;
-      if (target === old.addr) {
-        asOldRelease(passed);
-      }
-    };
-    // The second hello reaches the old node, which this caller may not send the token.
-    pretendServersRemote(t);
-    await assert.rejects((await openNetwork(t)).ping(balancer.addr), { message: /allowPlainToken/ });
-    assert.deepEqual([count, hasToken(balancer)], [5, false]);
+    const current = await startNode(t);
+    const balancer = await startBalancer(t, [current.addr, behind.addr, current.addr]);
+    assert.equal(await (await openNetwork(t)).ping(balancer.addr), 'ok');
+    assert.deepEqual([balancer.seen.length, hasToken(balancer)], [6, false]);
   });
 
   test('works with any token that the node accepts, and names tokens that differ', async (t) => {
     const { addr, service } = await startNode(t, 2, { authToken: ['the-previous-secret', authToken] });
     assert.equal(await (await openNetwork(t, { authToken: [authToken, 'the-future-secret'] })).ping(addr), 'ok');
     const balancer = await startBalancer(t, [addr]);
-    const stranger = await openNetwork(t, { authToken: 'the-future-secret', allowPlainToken: true });
+    const stranger = await openNetwork(t, { authToken: 'the-future-secret' });
     await assert.rejects(stranger.ping(balancer.addr), { code: 'UNAUTHENTICATED', message: /the tokens differ/ });
     assert.deepEqual([balancer.seen.length, service.stats().rejected.unauthenticated], [1, 1]);
   });
@@ -160,9 +147,9 @@ describe('a server without the token', () => {
   const cases: Record<string, readonly [number, Record<string, string>, string, RegExp]> = {
     'an unrelated server': [404, {}, '', /no Raft endpoint/],
     'a server that accepts everything': [200, {}, '', /did not prove/],
-    'a server that asks for a bearer token': [401, { 'www-authenticate': 'Bearer' }, refusal, /allowPlainToken/],
-    'a server that imitates a handshake': [200, node, '', /allowPlainToken/],
-    'a server that imitates a refusal': [409, node, superseded, /allowPlainToken/],
+    'a server that asks for a bearer token': [401, { 'www-authenticate': 'Bearer' }, refusal, /the tokens differ/],
+    'a server that imitates a handshake': [200, node, '', /did not prove/],
+    'a server that imitates a refusal': [409, node, superseded, /not a node/],
     'a server that imitates a challenge': [401, { 'x-zlayer-proof': 'nonce.proof' }, '', /did not prove/],
     'a node without a token': [200, { ...node, 'x-zlayer-proof': 'refused' }, '', /has no token.*allowUnauthenticated/],
   };
@@ -197,67 +184,29 @@ describe('a server without the token', () => {
     await assert.rejects(ping(wrong), { code: 'UNREACHABLE', message: /did not prove/ });
   });
 
-  test('is not sent the token where that is permitted, unless it responds like a node', async (t) => {
-    const unrelated = createServer((_request, response) => response.writeHead(401).end());
-    const balancer = await startBalancer(t, [await serveFor(t, unrelated)]);
-    await assert.rejects((await openNetwork(t, { allowPlainToken: true })).ping(balancer.addr), {
-      code: 'UNREACHABLE',
-    });
-    assert.equal(hasToken(balancer), false);
+  test('is not sent the token on loopback, although it responds like a node that wants a bearer token', async (t) => {
+    const balancer = Object.assign(await startBalancer(t, [(await startNode(t)).addr]), { alter: asBearerOnly });
+    await assert.rejects((await openNetwork(t)).ping(balancer.addr), { code: 'UNAUTHENTICATED' });
+    assert.deepEqual([balancer.seen.length, hasToken(balancer)], [1, false]);
+  });
+
+  test('is called over TLS only if its certificate was verified', async (t) => {
+    const certificate = makeCertificate('node');
+    const service = raftService({ inbound: new RecordingHandler(2) }, { allowUnauthenticated: true });
+    t.after(() => service.close());
+    const server = createTlsServer(certificate, service);
+    server.on('secureConnection', () => service.attach(server));
+    const addr = await serveFor(t, server);
+    pretendServersRemote(t);
+    const unverified = await openNetwork(t, { tls: { rejectUnauthorized: false } });
+    await assert.rejects(unverified.ping(addr), { message: /has no token/ });
+    assert.equal(await (await openNetwork(t, { tls: { ca: certificate.cert } })).ping(addr), 'ok');
   });
 
   test('is called without the token on loopback, if it is a node that admits the caller', async (t) => {
     const balancer = await startBalancer(t, [(await startNode(t, 2, {})).addr]);
     assert.equal(await (await openNetwork(t)).ping(balancer.addr), 'ok');
     assert.equal(hasToken(balancer), false);
-  });
-});
-
-describe('a node of release 0.9.0 is sent the token', () => {
-  async function startOld(t: TestContext): Promise<Balancer> {
-    return Object.assign(await startBalancer(t, [(await startNode(t)).addr]), { alter: asOldRelease });
-  }
-
-  test('on loopback', async (t) => {
-    assert.equal(await (await openNetwork(t)).ping((await startOld(t)).addr), 'ok');
-  });
-
-  test('with allowPlainToken, which the error names', async (t) => {
-    pretendServersRemote(t);
-    const old = await startOld(t);
-    const refusal = { code: 'UNAUTHENTICATED', message: /release 0\.9\.0, upgrade it, or set allowPlainToken/ };
-    await assert.rejects((await openNetwork(t)).ping(old.addr), refusal);
-    assert.equal(hasToken(old), false);
-    assert.equal(await (await openNetwork(t, { allowPlainToken: true })).ping(old.addr), 'ok');
-  });
-
-  test('by a node, soon after it has found that it may have such peers', async (t) => {
-    pretendServersRemote(t);
-    const time = new FakeTime();
-    let mayHaveOldPeers = false;
-    const options = withTuning({ timers: time, backoffMaxMs: 100 });
-    const network = await openNetwork(t, options, { mayHaveOldPeers: () => mayHaveOldPeers });
-    const ping = network.connect((await startOld(t)).addr);
-    await assert.rejects(ping(), ConsensusError.is);
-    mayHaveOldPeers = true;
-    await time.advance(100);
-    assert.equal(await ping(), 'ok');
-  });
-
-  test('over TLS, but only if its certificate was verified', async (t) => {
-    const certificate = makeCertificate('node');
-    const service = raftService({ inbound: new RecordingHandler(2) }, { authToken });
-    t.after(() => service.close());
-    const server = createTlsServer(certificate, (request, response) => {
-      asOldRelease(request);
-      service(request, response);
-    });
-    server.on('secureConnection', () => service.attach(server));
-    const addr = await serveFor(t, server);
-    pretendServersRemote(t);
-    const unverified = await openNetwork(t, { tls: { rejectUnauthorized: false } });
-    await assert.rejects(unverified.ping(addr), { message: /allowPlainToken/ });
-    assert.equal(await (await openNetwork(t, { tls: { ca: certificate.cert } })).ping(addr), 'ok');
   });
 });
 

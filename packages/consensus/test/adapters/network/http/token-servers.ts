@@ -39,8 +39,8 @@ export interface Balancer {
   alterResponse: (body: Buffer) => Buffer;
 }
 
-/** An `alter` with which a node treats a proof as release 0.9.0 does: like any other wrong token. */
-export function asOldRelease({ headers }: Pick<Passed, 'headers'>): void {
+/** An `alter` with which a node knows only bearer tokens, and treats a proof as a wrong one. */
+export function asBearerOnly({ headers }: Pick<Passed, 'headers'>): void {
   if (headers.authorization?.startsWith('Zlayer-Proof') === true) {
     headers.authorization = 'Unknown';
   }
