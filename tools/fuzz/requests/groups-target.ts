@@ -116,7 +116,7 @@ function validCall(random: SeededRandom, state: CatalogueState, backup: ReadPart
     'write-restore': { ...restore, ...backup, offset: 0 },
     'finish-restore': { ...restore, replace: true, force },
     'prepare-pause': {},
-    'begin-pause': { owner: 'owner', previous: null, selection: 'all', replace: true, kinds: ['cell'] },
+    'begin-pause': { owner: 'owner', previous: null, selection: 'all', replace: false, kinds: ['cell'] },
     'end-pause': { owner: 'owner', hasFailed: force },
   };
   const [operation, args] = random.pick(Object.entries(operations));

@@ -60,7 +60,7 @@ test('reports REPORTS_FAIL with the cause while the leader keeps rejecting repor
   await cluster.time.advance(3 * env.config.electionTimeoutMaxMs);
   const [reason] = health.read().reasons;
   assert.equal(reason?.code, 'REPORTS_FAIL');
-  assert.match(reason.message, /unknown field "added"/);
+  assert.match(reason.message, /term must be an integer/);
   isInvalid = false;
   await cluster.time.advance(env.config.electionTimeoutMaxMs);
   assert.deepEqual(health.read().reasons, []);

@@ -17,13 +17,20 @@ import { COUNTER_MAX, isCounter, isNodeId, type LogId, type NodeId } from '../..
 import type { JsonValue } from '../../core/membership/membership.ts';
 import { ByteReader, ByteWriter, protocolErrorIn, putU32 } from '../bytes.ts';
 
+/**
+ * What to do with a field that a schema lacks, at any depth. A request that changes something must `reject` it, so that
+ * an option is never ignored. Reports and responses `ignore` it, so that a newer peer can add one. A binary field cannot
+ * be ignored, because its bytes remain.
+ */
+export type UnknownFields = 'reject' | 'ignore';
+
 /** Validates and encodes values of type `T` in a call body. */
 export interface Schema<T> {
   /**
    * Validates the JSON value of the field `name`. Binary fields take their bytes from `raw`.
    * @throws ProtocolError
    */
-  read(value: unknown, name: string, raw: ByteReader): T;
+  read(value: unknown, name: string, raw: ByteReader, unknownFields?: UnknownFields): T;
   /**
    * Returns the JSON form of `value`, and appends its binary fields to `raw`. A schema without binary fields may omit
    * this method; the value is then serialized as it is.
@@ -75,13 +82,13 @@ export function encodeBody<T>(schema: Schema<T>, value: T): Uint8Array {
  * Decodes and validates a body. Binary fields are views of `body`.
  * @throws ProtocolError
  */
-export function decodeBody<T>(schema: Schema<T>, body: Uint8Array): T {
+export function decodeBody<T>(schema: Schema<T>, body: Uint8Array, unknownFields: UnknownFields = 'reject'): T {
   const reader = new ByteReader(body, invalidBody, COUNTER_MAX);
   const jsonBytes = reader.u32();
   const value =
     jsonBytes === 0 && schema.compact !== undefined
       ? schema.compact.read(reader)
-      : schema.read(parseJson(reader.raw(jsonBytes)), 'body', reader);
+      : schema.read(parseJson(reader.raw(jsonBytes)), 'body', reader, unknownFields);
   reader.end();
   return value;
 }
@@ -153,36 +160,36 @@ export function nullable<T>(schema: Schema<T>): Schema<T | null> {
 
 export function array<T>(item: Schema<T>, maxLength: number = Number.POSITIVE_INFINITY): Schema<readonly T[]> {
   return {
-    read(value, name, raw) {
+    read(value, name, raw, unknownFields) {
       if (!Array.isArray(value)) {
         throw new ProtocolError(`${name} must be an array`);
       }
       if (value.length > maxLength) {
         throw new ProtocolError(`${name} has ${value.length} items; the limit is ${maxLength}`);
       }
-      return value.map((each) => item.read(each, name, raw));
+      return value.map((each) => item.read(each, name, raw, unknownFields));
     },
     ...(item.write && { write: (value, raw) => value.map((each) => write(item, each, raw)) }),
   };
 }
 
-/** An object with these fields. Unknown fields are rejected, so that a misspelled option is never ignored. */
+/** An object with these fields. Others are rejected by default; see `UnknownFields`. */
 export function object<T>(fields: Fields<T>): Schema<T> {
   const entries: readonly [string, Schema<unknown>][] = Object.entries(fields);
   const binary = entries.filter(([, schema]) => schema.write !== undefined);
   return {
-    read(value, name, raw) {
+    read(value, name, raw, unknownFields) {
       if (!isObject(value)) {
         throw new ProtocolError(`${name} must be an object`);
       }
       const unknown = Object.keys(value).find((key) => !Object.hasOwn(fields, key));
-      if (unknown !== undefined) {
+      if (unknown !== undefined && unknownFields !== 'ignore') {
         const known = Object.keys(fields).join(', ') || 'none';
         throw new ProtocolError(`${name} has the unknown field "${unknown.slice(0, 100)}"; known fields: ${known}`);
       }
       const result: Record<string, unknown> = {};
       for (const [key, schema] of entries) {
-        const field = schema.read(value[key], key, raw);
+        const field = schema.read(value[key], key, raw, unknownFields);
         if (field !== undefined) {
           result[key] = field;
         }
@@ -203,19 +210,16 @@ export function object<T>(fields: Fields<T>): Schema<T> {
   };
 }
 
-/** Like `object`, but drops unknown fields. Use it only for JSON that is displayed, and on which no decision depends. */
-export function openObject<T>(fields: Fields<T>): Schema<T> {
-  const strict = object(fields);
-  const knownOf = (value: object): object =>
-    Object.fromEntries(Object.entries(value).filter(([key]) => Object.hasOwn(fields, key)));
-  return { ...strict, read: (value, name, raw) => strict.read(isObject(value) ? knownOf(value) : value, name, raw) };
+/** Like `schema`, but always ignores unknown fields, at any depth. */
+export function open<T>(schema: Schema<T>): Schema<T> {
+  return { ...schema, read: (value, name, raw) => schema.read(value, name, raw, 'ignore') };
 }
 
 /** A union of two object types: `present` if the value has the field `key`, otherwise `absent`. */
 export function either<A, B>(key: string & keyof A, present: Schema<A>, absent: Schema<B>): Schema<A | B> {
   const schemaOf = (value: unknown): Schema<A | B> => (isObject(value) && key in value ? present : absent);
   return {
-    read: (value, name, raw) => schemaOf(value).read(value, name, raw),
+    read: (value, name, raw, unknownFields) => schemaOf(value).read(value, name, raw, unknownFields),
     write: (value, raw) => write(schemaOf(value), value, raw),
   };
 }
@@ -230,7 +234,7 @@ function parseJson({ buffer, byteOffset, byteLength }: Uint8Array): unknown {
 
 function or<T, const Empty>(empty: Empty, schema: Schema<T>): Schema<T | Empty> {
   return {
-    read: (value, name, raw) => (value === empty ? empty : schema.read(value, name, raw)),
+    read: (value, name, raw, unknownFields) => (value === empty ? empty : schema.read(value, name, raw, unknownFields)),
     // Safe: a value that is not `empty` is a T.
     ...(schema.write && { write: (value, raw) => (value === empty ? empty : write(schema, value as T, raw)) }),
   };

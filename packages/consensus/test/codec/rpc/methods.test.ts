@@ -7,13 +7,38 @@ import { encodeBody, json } from '../../../src/codec/rpc/schema.ts';
 import { undeliverableError } from '../../../src/node/rpc/server.ts';
 import { COMPACT_SAMPLES, ENCODED_SAMPLES, SAMPLES } from './samples.ts';
 
+/** Adds a field to each object in the JSON of a body, as a newer peer might. A body without JSON stays as it is. */
+function withAddedFields(body: Uint8Array): Uint8Array {
+  const bytes = Buffer.from(body);
+  const end = 4 + bytes.readUInt32LE();
+  if (end === 4) {
+    return body;
+  }
+  const add = (_key: string, value: unknown) => (value?.constructor === Object ? { ...value, added: [1] } : value);
+  return Buffer.concat([encodeBody(json, JSON.parse(bytes.toString('utf8', 4, end), add)), bytes.subarray(end)]);
+}
+
+const withoutAdded = (value: unknown): string =>
+  JSON.stringify(value, (key, each) => (key === 'added' ? undefined : each));
+
 for (const { method, request, reply } of ENCODED_SAMPLES) {
   describe(method, () => {
     test('decodes its request and result unchanged', () => {
       assert.deepEqual([decodeRequest(method, request.body), decodeReply(method, reply).result], SAMPLES[method]);
     });
 
-    test('rejects a truncated request, trailing bytes and unknown fields', () => {
+    test('ignores unknown fields in a response, and rejects them in a request unless that is a report', () => {
+      // Free JSON, such as a status, keeps the field.
+      assert.equal(withoutAdded(decodeReply(method, withAddedFields(reply))), withoutAdded(decodeReply(method, reply)));
+      const extended = withAddedFields(request.body);
+      if (method === 'report') {
+        assert.deepEqual(decodeRequest(method, extended), SAMPLES.report[0]);
+      } else if (extended !== request.body) {
+        assert.throws(() => decodeRequest(method, extended), /unknown field "added"/);
+      }
+    });
+
+    test('rejects a truncated request, trailing bytes and other fields', () => {
       const { body } = request;
       for (const invalid of [body.subarray(0, -1), Buffer.concat([body, Buffer.of(0)]), encodeBody(json, { x: 1 })]) {
         assert.throws(() => decodeRequest(method, invalid), ProtocolError);
