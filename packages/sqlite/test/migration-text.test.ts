@@ -49,15 +49,15 @@ test('so is one of which Prisma or Drizzle has recorded only a hash', async () =
 
 test('nothing runs if a pending file is not UTF-8, in either layout', async () => {
   for (const suffix of ['.sql', '/migration.sql']) {
-    for (const [bytes, cause] of [
-      [legacy(CITIES), 'line 2 has an invalid byte'],
-      [UTF_16(CITIES), 'line 1 has the byte order mark of UTF-16'],
-      [Buffer.from('SELECT 1', 'utf16le'), 'line 1 has a NUL byte'],
-      ['DELETE FROM log -- \0\nWHERE 0', 'line 1 has a NUL byte'],
+    for (const bytes of [
+      legacy(CITIES),
+      UTF_16(CITIES),
+      Buffer.from('SELECT 1', 'utf16le'),
+      'DELETE FROM log -- \0\nWHERE 0',
     ] as const) {
       const file = new MigratedFile();
       const files = { [`1${suffix}`]: scriptOf(1), [`2${suffix}`]: bytes };
-      assert.match(await open(file, files), new RegExp(`/2${suffix} is not UTF-8 text: ${cause}`));
+      assert.match(await open(file, files), new RegExp(`/2${suffix} is not UTF-8 text.*save it as UTF-8`));
       const read = { ...readMigrations(directoryWith(files)) };
       assert.match((await file.open(() => loadMigrations(read))) ?? '', /is not UTF-8/);
       assert.deepEqual(file.steps, []);

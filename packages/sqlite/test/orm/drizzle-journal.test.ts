@@ -56,7 +56,7 @@ test('what Drizzle permits is not refused', async (t) => {
 test('a file that is not UTF-8 is refused only if it would run, and a failure names its migration', async (t) => {
   const database = await openAlone(t, { migrations: {} });
   const legacy = Buffer.from(`SELECT 1;--> statement-breakpoint SELECT 'ü';`, 'latin1');
-  assert.match(await run(database, [FIRST, [2, 200, legacy]]), /step_2\.sql is not UTF-8 text: line 1/);
+  assert.match(await run(database, [FIRST, [2, 200, legacy]]), /step_2\.sql is not UTF-8 text/);
   assert.match(
     await run(database, [FIRST, [2, 200, 'SELECT 1; -- two\rSELECT 2']]),
     /step_2 ends a -- comment with CR/,

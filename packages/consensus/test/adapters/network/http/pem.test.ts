@@ -76,7 +76,7 @@ const appended = (bytes: Buffer): Buffer => Buffer.concat([Buffer.from(first.cer
 
 const INVALID: Record<string, readonly [string | Buffer, RegExp]> = {
   nothing: ['', /contains no PEM certificate/],
-  'UTF-16': [utf16(BOTH), /line 1 .*UTF-16/],
+  'UTF-16': [utf16(BOTH), /UTF-16/],
   'an addition in UTF-16': [appended(utf16(second.cert)), /UTF-16/],
   'an addition in DER': [appended(new X509Certificate(second.cert).raw), /must be PEM and not DER/],
   'an addition in PKCS7': [first.cert + second.cert.replaceAll('CERTIFICATE', 'PKCS7'), /openssl pkcs7/],

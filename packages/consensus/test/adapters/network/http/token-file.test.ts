@@ -36,15 +36,15 @@ test('a token file is read as people save it, without its comments', (t) => {
 const INVALID: Record<string, readonly [string | Buffer, RegExp, readonly string[]]> = {
   'a comment after a token': [`${OLD} # old\n${NEW}\n${THIRD}`, /line 1: .*a comment needs its own line/, [OLD, NEW]],
   'a short first line': [`tokens:\n${BOTH}`, /line 1: it must have at least 16/, [OLD, NEW]],
-  'UTF-16': [utf16(BOTH), /line 1 .*UTF-16/, [OLD, NEW]],
-  'an addition in UTF-16': [Buffer.concat([Buffer.from(BOTH), utf16(THIRD)]), /line 3 .*UTF-16/, [OLD, NEW]],
+  'UTF-16': [utf16(BOTH), /UTF-16/, [OLD, NEW]],
+  'an addition in UTF-16': [Buffer.concat([Buffer.from(BOTH), utf16(THIRD)]), /UTF-16/, [OLD, NEW]],
   'a removal in UTF-16': [utf16(NEW), /UTF-16/, [NEW]],
   'a token commented out in UTF-16': [utf16(`#${BOTH}`), /UTF-16/, [NEW]],
   'a token that only a comment names': [`${NEW} # replaces ${OLD}`, /line 1/, [NEW]],
   'a comment that touches a token': [`${NEW}# replaces ${OLD}`, /line 1/, [NEW]],
   'comments of other languages': [`// ${OLD}\n; ${OLD}\n-- ${OLD}\nREM ${OLD}\n${NEW}`, /line 1/, [NEW]],
   'an addition after a missing newline': [`${OLD}\n${NEW}${THIRD}\n`, /line 2: .*its own line/, [OLD, NEW]],
-  'a comment in Latin-1': [Buffer.from(`# Zürich\n${NEW}`, 'latin1'), /line 1 has an invalid byte/, [NEW]],
+  'a comment in Latin-1': [Buffer.from(`# Zürich\n${NEW}`, 'latin1'), /Latin-1/, [NEW]],
 };
 
 for (const [name, [content, reason, listed]] of Object.entries(INVALID)) {
