@@ -9,8 +9,8 @@ import { CompilerState, Extractor, ExtractorConfig, ExtractorLogLevel } from '@m
 import { program } from 'commander';
 import { publishedWorkspaces, ROOT } from './workspaces.ts';
 
-/** These entry points each serve one other package of this repository, and have no report. */
-const INTERNAL = ['./test-support', './store'];
+/** These entry points serve only the packages of this repository, can change in any release, and have no report. */
+const INTERNAL = ['./extension', './toolkit', './test-support', './store'];
 
 const { update = false } = program.option('--update', 'rewrite the reports').parse().opts<{ update?: boolean }>();
 const reportTempFolder = mkdtempSync(join(tmpdir(), 'api-'));
