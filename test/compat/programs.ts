@@ -256,9 +256,9 @@ export async function checkOldNode(project: Project): Promise<void> {
     return /^\w*Error.*/m.exec(program.output)?.[0].replace(/(is Node.js \d+)\.\d+\.\d+$/, '$1');
   };
   const sentence = (name: string, version: string): string =>
-    `Error: ${name} needs Node.js 26 or newer, but this is Node.js ${version}`;
+    `Error: ${name} needs Node.js 26.1 or newer, but this is Node.js ${version}`;
   // Node.js 20 lacks node:sqlite.
-  for (const version of ['20', '22', '24']) {
+  for (const version of ['20', '24', '26']) {
     for (const name of [library.name, `${library.name}/client`, 'zlayer-coordination', 'zlayer-consensus-testing']) {
       assert.equal(await importOn(version, name), sentence(library.name, version));
     }

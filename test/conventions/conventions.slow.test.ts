@@ -16,8 +16,7 @@ import { type Calls, CLIENTS, EXEMPT, FUNCTIONS, PACKAGES, type Setting, STARTER
 const ROOT = join(import.meta.dirname, '../..');
 const SERVICE_PROCESS = join(import.meta.dirname, 'service-process.ts');
 /** The conventions apply to the API for applications, not to the entry points for our own packages. */
-const INTERNAL_REPORTS = ['packages/consensus/api/{extension,toolkit}.api.md'];
-const API_REPORTS = globSync('packages/*/api/*.api.md', { cwd: ROOT, exclude: INTERNAL_REPORTS }).map((path) =>
+const API_REPORTS = globSync('packages/*/api/*.api.md', { cwd: ROOT }).map((path) =>
   readFileSync(join(ROOT, path), 'utf8'),
 );
 

@@ -159,8 +159,8 @@ async function install(name: string, packages: readonly string[]): Promise<strin
     writeFileSync(join(cwd, 'package.json'), '{ "private": true, "type": "module" }');
     await npmInstall(cwd, packages);
     if (existsSync(join(cwd, 'node_modules/sqlite3'))) {
-      // Its install script would download from GitHub. The npm package of Node.js has the headers.
-      const nodedir = join(dirname(process.execPath), `../node_modules/node-${process.platform}-${process.arch}`);
+      // Its install script would download from GitHub. An installation of Node.js has the headers.
+      const nodedir = join(dirname(process.execPath), '..');
       await run(['npx', 'node-gyp', 'rebuild', `--nodedir=${nodedir}`], { cwd: join(cwd, 'node_modules/sqlite3') });
     }
     writeFileSync(marker, packages.join());

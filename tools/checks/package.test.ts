@@ -7,6 +7,7 @@ import manifest from '../../package.json' with { type: 'json' };
 interface Manifest {
   readonly name: string;
   readonly version: string;
+  readonly engines?: { readonly node: string };
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly peerDependencies?: Readonly<Record<string, string>>;
   readonly exports?: Readonly<Record<string, string | Readonly<Record<string, string>>>>;
@@ -54,10 +55,10 @@ describe('the packages', () => {
 });
 
 describe('package.json', () => {
-  test('requires Node.js 26, uses its type definitions, and pins it for development', () => {
-    assert.equal(manifest.engines.node, '>=26');
+  test('requires the same Node.js as every published package, also for development, and uses its type definitions', () => {
+    const required = packages.flatMap(({ manifest: { engines } }) => engines?.node ?? []);
+    assert.deepEqual(new Set([manifest.engines.node, manifest.devEngines.runtime.version, ...required]), new Set(['>=26.1']));
     assert.match(manifest.devDependencies['@types/node'], /^26\.\d+\.\d+$/);
-    assert.match(manifest.devDependencies.node, /^26\.\d+\.\d+$/);
   });
 
   // With `exports`, the name would resolve to the root instead of the workspace. See `git-install.ts`.
@@ -72,9 +73,9 @@ describe('package.json', () => {
     assert.match(manifest.devDependencies.typescript, /^6\.0\./);
   });
 
-  test('allows only the node package to run an install script', () => {
+  test('allows no package to run an install script', () => {
     const approved = Object.entries(manifest.allowScripts).filter(([, isAllowed]) => isAllowed);
-    assert.deepEqual(approved, [['node', true]]);
+    assert.deepEqual(approved, []);
   });
 });
 

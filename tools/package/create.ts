@@ -53,7 +53,7 @@ await runCommand(async (argv) => {
   }
   writeProject(folder, workspaces, template === 'starter' ? { dev: DEV_SCRIPT } : {});
   npm(['install', '--ignore-scripts'], folder, NPM_ELSEWHERE);
-  console.log(`\nCreated ${folder}. With Node.js 26 or newer, run "npm start" there to start ${members}.`);
+  console.log(`\nCreated ${folder}. With Node.js 26.1 or newer, run "npm start" there to start ${members}.`);
   return EXIT_CODES.ok;
 });
 
@@ -75,7 +75,7 @@ function writeProject(folder: string, workspaces: readonly Workspace[], scripts:
     private: true,
     type: 'module',
     // npm enforces this before each script. An older Node.js would find no TypeScript tests, and report success.
-    devEngines: { runtime: { name: 'node', version: '>=26' } },
+    devEngines: { runtime: { name: 'node', version: '>=26.1' } },
     scripts: { ...scripts, start: 'node local-cluster.ts', test: 'node --test', check: 'tsc' },
     dependencies: { fastify: tested['fastify'], ...Object.fromEntries(ours), zod: tested['zod'] },
     devDependencies: {

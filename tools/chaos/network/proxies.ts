@@ -50,8 +50,10 @@ export class Proxies {
     const proxies = new Map<number, ProxyAt>();
     for (const { slot, endpoint, namespace } of setups) {
       const options: LaunchOptions = { module: 'network/proxy-process.ts', namespace, logFile };
-      const rpc = processes.get(namespace) ?? new RpcClient<ProxyCommands>(launcher.launch(options));
-      processes.set(namespace, rpc);
+      const rpc = processes.getOrInsertComputed(
+        namespace,
+        () => new RpcClient<ProxyCommands>(launcher.launch(options)),
+      );
       proxies.set(slot, {
         process: rpc,
         port: await rpc.call('open', { slot, endpoint, seed }, COMMAND_TIMEOUT_MS),

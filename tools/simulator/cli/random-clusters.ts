@@ -1,4 +1,4 @@
-/** Runs the random cluster test for a range of seeds: `npx node tools/simulator/cli/random-clusters.ts --count 1000`. */
+/** Runs the random cluster test for a range of seeds: `node tools/simulator/cli/random-clusters.ts --count 1000`. */
 import { program } from 'commander';
 import { runRandomCluster } from '../../../packages/consensus/test/support/random-faults.ts';
 import { integer } from '../../shared/command.ts';

@@ -45,8 +45,12 @@ export class LedgerReaders {
     if (running === null) {
       return;
     }
-    const seen = this.#seen.get(running) ?? { stale: new Map(), watched: null, isWatching: false, isReading: false };
-    this.#seen.set(running, seen);
+    const seen = this.#seen.getOrInsertComputed(running, () => ({
+      stale: new Map(),
+      watched: null,
+      isWatching: false,
+      isReading: false,
+    }));
     void this.#attempt(async () => {
       const fees = await running.node.read(feesOf, { consistency: 'stale' });
       this.#check('reads do not go back', `a stale read on node ${id}`, fees, seen.stale.keys());

@@ -161,9 +161,8 @@ export class CommittedLog {
     if (value === undefined) {
       return;
     }
-    const versions = this.#versions.get(key) ?? [];
+    const versions = this.#versions.getOrInsert(key, []);
     versions.push({ index, value: typeof value === 'number' ? value : value.length });
-    this.#versions.set(key, versions);
   }
 }
 

@@ -25,8 +25,7 @@ export class CallOrder implements Oracle {
 
   called({ node, input }: StartedCall): void {
     if (input.type === 'write') {
-      const process = this.#running.get(node) ?? { node, lastAppliedCallId: 0 };
-      this.#running.set(node, process);
+      const process = this.#running.getOrInsertComputed(node, () => ({ node, lastAppliedCallId: 0 }));
       this.#processOf.set(input.request.callId, process);
     }
   }

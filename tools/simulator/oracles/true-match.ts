@@ -73,8 +73,7 @@ export class TrueMatch implements Oracle {
     peer: NodeView,
     now: { readonly term: Term; readonly epoch: number },
   ): Stream {
-    const streams = this.#streams.get(id) ?? new Map<NodeId, Stream>();
-    this.#streams.set(id, streams);
+    const streams = this.#streams.getOrInsertComputed(id, () => new Map<NodeId, Stream>());
     const known = streams.get(peer.id);
     const isSame = known?.incarnation === incarnation && known.term === now.term && known.epoch === now.epoch;
     if (isSame) {

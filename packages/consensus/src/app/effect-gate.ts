@@ -18,9 +18,7 @@ export class EffectGate {
   readonly #onOpen = new Set<() => void>();
 
   static of(timers: Timers): EffectGate {
-    const gate = GATES.get(timers) ?? new EffectGate(timers);
-    GATES.set(timers, gate);
-    return gate;
+    return GATES.getOrInsertComputed(timers, () => new EffectGate(timers));
   }
 
   private constructor(timers: Timers) {

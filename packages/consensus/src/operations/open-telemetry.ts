@@ -118,11 +118,7 @@ function recordDurations<Instrument>(
     return () => undefined;
   };
   return sample.registry.listen((name, ms) => {
-    let record = known.get(name);
-    if (record === undefined) {
-      record = find(name);
-      known.set(name, record);
-    }
+    const record = known.getOrInsertComputed(name, () => find(name));
     record(ms);
   });
 }

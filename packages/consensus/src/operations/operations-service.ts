@@ -135,8 +135,7 @@ export function operationsService(target: OperationsTarget, options: OperationsO
     const node = nodeOf();
     serve({ path, route: routeOf(path), node, request, response, config }).catch((error: unknown) => {
       if (node !== null && ['unauthenticated', 'forbidden'].includes(toRejection(error).kind)) {
-        const own = counters.get(node) ?? new ServiceCounters(node.raft.runtime.env);
-        counters.set(node, own);
+        const own = counters.getOrInsertComputed(node, () => new ServiceCounters(node.raft.runtime.env));
         own.onRejected(error, request);
       }
       respondWithError(response, error);

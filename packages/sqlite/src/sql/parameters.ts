@@ -1,6 +1,5 @@
 /** Matches values to the parameters of a statement. `node:sqlite` would bind NULL to a parameter that has no value. */
 
-import { DatabaseSync } from '../system/node-sqlite.ts';
 import { QUOTED } from './check-statement.ts';
 import { checkValue, type Sql, type SqlValue } from './sql.ts';
 
@@ -84,30 +83,6 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
     checkValue(named[key], name, text);
     return [name, named[key]];
   });
-  const positional: SqlValue[] = [];
-  for (const [index, value] of values.entries()) {
-    const placeholder = unnamed[index];
-    if (NUMBERED_BIND_BY_POSITION || placeholder === null) {
-      positional.push(value);
-    } else {
-      entries.push([placeholder, value]);
-    }
-  }
   // The methods of `StatementSync` accept an object of named values before the positional ones.
-  return [Object.fromEntries(entries), ...positional];
-}
-
-/**
- * True if Node.js binds positional values to parameters such as `?1`. Early releases of 22 and 24 skip these
- * parameters.
- */
-const NUMBERED_BIND_BY_POSITION = bindsNumberedByPosition();
-
-function bindsNumberedByPosition(): boolean {
-  const database = new DatabaseSync(':memory:');
-  try {
-    return database.prepare('SELECT ?1 AS first, ?').get(1)?.['first'] === 1;
-  } finally {
-    database.close();
-  }
+  return [Object.fromEntries(entries), ...values];
 }

@@ -4,6 +4,6 @@
  * implement.
  */
 
-if (Number.parseInt(process.versions.node, 10) < 26) {
-  throw new Error(`zlayer-consensus needs Node.js 26 or newer, but this is Node.js ${process.versions.node}`);
+if (Number.parseFloat(process.versions.node) < 26.1) {
+  throw new Error(`zlayer-consensus needs Node.js 26.1 or newer, but this is Node.js ${process.versions.node}`);
 }
