@@ -18,9 +18,7 @@ updates:
     ignore:
       # Our own packages are workspaces, and are on no registry.
       - dependency-name: zlayer-*
-      # The major versions of these two follow the lines of Node.js that we support.
-      - dependency-name: node
-        update-types: ['version-update:semver-major']
+      # Its major version follows the line of Node.js that we support.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
   - package-ecosystem: github-actions

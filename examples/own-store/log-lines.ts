@@ -40,7 +40,7 @@ export function decodeLine(bytes: Uint8Array): LogLine | null {
 
 /** Yields the start and end offset of each line. */
 export function* linesOf(file: Uint8Array): Generator<{ readonly start: number; readonly end: number }, void> {
-  for (let start = 0; start < file.byteLength; ) {
+  for (let start = 0; start < file.byteLength;) {
     const newline = file.indexOf(0x0a, start);
     const end = newline === -1 ? file.byteLength : newline + 1;
     yield { start, end };

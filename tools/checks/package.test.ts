@@ -57,7 +57,10 @@ describe('the packages', () => {
 describe('package.json', () => {
   test('requires the same Node.js as every published package, also for development, and uses its type definitions', () => {
     const required = packages.flatMap(({ manifest: { engines } }) => engines?.node ?? []);
-    assert.deepEqual(new Set([manifest.engines.node, manifest.devEngines.runtime.version, ...required]), new Set(['>=26.1']));
+    assert.deepEqual(
+      new Set([manifest.engines.node, manifest.devEngines.runtime.version, ...required]),
+      new Set(['>=26.1']),
+    );
     assert.match(manifest.devDependencies['@types/node'], /^26\.\d+\.\d+$/);
   });
 

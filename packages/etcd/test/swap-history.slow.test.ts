@@ -84,6 +84,7 @@ test('swaps are linearizable while leaders are killed and the newest revision is
       if (reply.header !== undefined) {
         counts[reply.succeeded ? 'succeeded' : 'failed'] += 1;
         expectedRevision = reply.header.revision;
+        // biome-ignore lint/complexity/useMathMinMax: Math.max does not take bigints.
         newest = expectedRevision > newest ? expectedRevision : newest;
       }
     }

@@ -12,8 +12,7 @@ const CALL_MS = 3000;
  * - `unknown`: the operation may have taken effect, or may still do so.
  */
 export type CallOutcome =
-  | { readonly type: 'ok'; readonly output: unknown }
-  | { readonly type: 'failed' | 'unknown'; readonly code: string };
+  { readonly type: 'ok'; readonly output: unknown } | { readonly type: 'failed' | 'unknown'; readonly code: string };
 
 /** Codes that docs/reference/errors.md documents as not applied, in addition to errors with `retry: 'safe'`. */
 export const NOT_APPLIED: ReadonlySet<string> = new Set(['FATAL', 'STOPPED', 'PAYLOAD_TOO_LARGE', 'PEER_REFUSED']);

@@ -201,7 +201,7 @@ export class Pod {
     const { signal } = this.#probing;
     const { httpGet, periodSeconds, timeoutSeconds, failureThreshold } = probe;
     const request = { host: this.ip, port: this.port(httpGet.port), path: httpGet.path, agent: false };
-    for (let failureCount = 0; !signal.aborted; ) {
+    for (let failureCount = 0; !signal.aborted;) {
       const outcome = await sendRequest(request, 1000 * timeoutSeconds);
       this.hasResponded ||= outcome.type === 'response';
       failureCount = outcome.type === 'response' && outcome.status < 400 ? 0 : failureCount + 1;

@@ -50,5 +50,4 @@ export type Totals = Readonly<Record<string, number>>;
 
 /** A message from the worker. `found` describes the failure, or is `null` if there was none. */
 export type WorkerMessage =
-  | { readonly type: 'ready' }
-  | { readonly type: 'done'; readonly found: string | null; readonly totals: Totals };
+  { readonly type: 'ready' } | { readonly type: 'done'; readonly found: string | null; readonly totals: Totals };

@@ -12,13 +12,7 @@ export interface Statement {
 
 /** The calls through which a unit is sent to a node. */
 export type WriteMethod =
-  | 'run'
-  | 'exec'
-  | 'transaction'
-  | 'transactionAsync'
-  | 'remote'
-  | 'remoteBatch'
-  | 'remoteTransaction';
+  'run' | 'exec' | 'transaction' | 'transactionAsync' | 'remote' | 'remoteBatch' | 'remoteTransaction';
 
 export type ReadMethod = 'all' | 'iterate' | 'prepare' | 'readOnly' | 'remote';
 

@@ -33,7 +33,7 @@ export function repairSegment(bytes: Uint8Array): void {
   if (successor.some((byte) => byte !== 0)) {
     putCrc(bytes, SUCCESSOR_AT, successor);
   }
-  for (let at = SEGMENT_HEADER_BYTES; at + BATCH_HEADER_BYTES < bytes.byteLength; ) {
+  for (let at = SEGMENT_HEADER_BYTES; at + BATCH_HEADER_BYTES < bytes.byteLength;) {
     const end = at + BATCH_HEADER_BYTES + readU32(bytes, at + 8);
     const checksums = repairFrames(bytes.subarray(at + BATCH_HEADER_BYTES, end));
     putCrc(bytes, at + HEAD_CRC_AT, bytes.subarray(at + 4, at + HEAD_CRC_AT), headerCrc);
@@ -45,7 +45,7 @@ export function repairSegment(bytes: Uint8Array): void {
 /** Returns the checksums of the frames. */
 function repairFrames(bytes: Uint8Array): Uint8Array[] {
   const checksums: Uint8Array[] = [];
-  for (let at = 0; at + FRAME_HEADER_BYTES <= bytes.byteLength; ) {
+  for (let at = 0; at + FRAME_HEADER_BYTES <= bytes.byteLength;) {
     const isEntry = (bytes[at + 5] ?? 0) < BATCH_KIND;
     const end = at + (isEntry ? RECORD_HEADER_BYTES : FRAME_HEADER_BYTES) + readU32(bytes, at + 8);
     putCrc(bytes, at, bytes.subarray(at + 4, end));
@@ -66,7 +66,7 @@ export function repairSnapshotFile(bytes: Uint8Array): void {
   putCrc(bytes, HEADER_CRC_AT, header);
   const headerCrc = crc32(header);
   let contentCrc = 0;
-  for (let at = headerEnd; at + BLOCK_HEADER_BYTES <= bytes.byteLength; ) {
+  for (let at = headerEnd; at + BLOCK_HEADER_BYTES <= bytes.byteLength;) {
     const length = readU32(bytes, at + 4);
     const isTrailer = length === TRAILER_MARK;
     if (isTrailer && at + TRAILER_BYTES <= bytes.byteLength) {

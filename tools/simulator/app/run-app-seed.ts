@@ -121,7 +121,7 @@ class AppRun {
   async #load(cluster: Cluster, forMs: number, down: number | null = null): Promise<void> {
     const random = this.#random;
     const ids = cluster.ids.filter((id) => id !== down);
-    for (const endMs = this.#nowMs + forMs; this.#nowMs < endMs && this.#verdict === null; ) {
+    for (const endMs = this.#nowMs + forMs; this.#nowMs < endMs && this.#verdict === null;) {
       const key = random.pick(KEYS);
       const alarm = {
         key,

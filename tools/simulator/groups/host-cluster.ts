@@ -332,7 +332,7 @@ function isCorruption(error: unknown): boolean {
 }
 
 function* describeBatch(body: Uint8Array): Generator<string> {
-  for (const reader = new ByteReader(body, protocolErrorIn('batch')); reader.remaining > 0; ) {
+  for (const reader = new ByteReader(body, protocolErrorIn('batch')); reader.remaining > 0;) {
     const [type, group, _generation, _channel] = [reader.u8(), reader.counter(), reader.counter(), reader.counter()];
     if (type === FRAME.requestWithHash) {
       reader.counter();

@@ -238,7 +238,7 @@ class RevertRun {
 
   async #keepCalling(): Promise<void> {
     const [hosts, random] = [this.#hosts, this.#random];
-    for (const endMs = hosts.nowMs + random.pick([600, 1500]); hosts.nowMs < endMs; ) {
+    for (const endMs = hosts.nowMs + random.pick([600, 1500]); hosts.nowMs < endMs;) {
       const { id } = random.pick(hosts.running);
       // Only the remaining host knows the old keys. On the others, a write to one would create a new group.
       const key = random.pick(id === this.#kept && random.chance(0.5) ? this.#oldKeys : this.#newKeys);

@@ -79,7 +79,7 @@ export class WatchedLogStore implements LogStore {
   async #readAll({ hardState, lastPurged: purged, lastLogId }: LogStoreState): Promise<LogImage | null> {
     const entries: Entry[] = [];
     try {
-      for (let fromIndex = purged.index + 1; fromIndex <= lastLogId.index; ) {
+      for (let fromIndex = purged.index + 1; fromIndex <= lastLogId.index;) {
         const found = await this.#inner.read(fromIndex, lastLogId.index + 1, Number.MAX_SAFE_INTEGER);
         const last = found.at(-1);
         if (last === undefined) {

@@ -57,7 +57,7 @@ for (const kind of ['memory', 'LMDB']) {
       const list = (options: ListOptions) => cluster.run<{ key: string; cursor: string }[]>(table.list(options));
       const all = await list({ limit: 10_000 });
       const paged: object[] = [];
-      for (let page = await list({ limit }); page.length > 0; ) {
+      for (let page = await list({ limit }); page.length > 0;) {
         const last = page.at(-1) ?? assert.fail();
         paged.push(...page);
         await cluster.run(remove?.(last.key) ?? Promise.resolve(true));

@@ -68,7 +68,7 @@ export class DrivenApp<State> {
       return next.done !== true;
     };
     const readAll = async (): Promise<Buffer> => {
-      for (let hasMore = true; hasMore; ) {
+      for (let hasMore = true; hasMore;) {
         hasMore = await readChunk();
       }
       return Buffer.concat(chunks);

@@ -83,7 +83,7 @@ async function checkSeed(seed: number): Promise<void> {
     return { expected, checksum: driven.machine.checksum?.(), ...(await driven.snapshot()) };
   };
   const open = new Set([await start()]);
-  for (let startsLeft = 2; open.size > 0; ) {
+  for (let startsLeft = 2; open.size > 0;) {
     for (let count = random.below(6); count > 0; count -= 1) {
       await applyRandomly(driven, random, bypassOneIn);
     }

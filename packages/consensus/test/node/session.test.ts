@@ -89,7 +89,7 @@ describe('a client session', () => {
     const { journal } = cluster.member(1);
     const lastMs = (): number => journal.at(-1)?.context.timeMs ?? 0;
     await session.propose({ key: 'a', value: 1 });
-    for (const endMs = lastMs() + 101; lastMs() < endMs; ) {
+    for (const endMs = lastMs() + 101; lastMs() < endMs;) {
       await node.propose({ key: 'time', value: 0 });
     }
     assert.equal(await session.propose({ key: 'a', value: 2 }), 1);

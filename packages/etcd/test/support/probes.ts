@@ -239,7 +239,7 @@ export async function probeThree(program: Program): Promise<Outcomes> {
     await cluster.endMember(leader, 'SIGKILL');
     const put = await call('Put', { key });
     await cluster.endMember((leader + 2) % 3, 'SIGKILL');
-    for (let known: Reply = {}; known.leader !== 0n; ) {
+    for (let known: Reply = {}; known.leader !== 0n;) {
       await setTimeout(CHECK_INTERVAL_MS);
       known = await client.call('Maintenance.Status', {});
     }

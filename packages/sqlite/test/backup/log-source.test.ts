@@ -24,7 +24,7 @@ async function assertRestores(t: TestContext, log: readonly Uint8Array[], checks
   const batches = log.map((batch, at) => ({ index: at + 1, timeMs: 0, batch }));
   const read = async (index: number) => ({ batches: batches.slice(index - 1), nextIndex: log.length + 1 });
   const restored = newReplica(t);
-  for (let from = { index: 0, timeMs: 0, checksum: restored.state.checksum }; from.index < log.length; ) {
+  for (let from = { index: 0, timeMs: 0, checksum: restored.state.checksum }; from.index < log.length;) {
     const segment = await readSegment(read, from, { index: log.length, timeMs: 0, checksum });
     assert.ok(segment.type === 'segment', segment.type);
     for (const { batch } of decodeBatches(Buffer.from(segment.body))) {

@@ -325,7 +325,7 @@ export class BackupModel {
       this.#nodes = [];
       this.#elect();
       // If the log passes its former end before the store is read, only the checksums show the other history.
-      for (const outruns = this.#random.once(2); outruns && this.#log.length <= length; ) {
+      for (const outruns = this.#random.once(2); outruns && this.#log.length <= length;) {
         this.#write();
         this.#append(null, this.#last.state);
       }

@@ -23,8 +23,7 @@ export interface SnapshotSink {
 
 /** Either a sink for the snapshot, or the response to a leader that need not send it. */
 export type SnapshotReception =
-  | { readonly accept: true; readonly sink: SnapshotSink }
-  | { readonly accept: false; readonly response: Message };
+  { readonly accept: true; readonly sink: SnapshotSink } | { readonly accept: false; readonly response: Message };
 
 export interface SnapshotInboxDeps {
   readonly timers: Timers;

@@ -13,7 +13,7 @@ export function readCredentialFile(name: string, path: string, bytesMax: number)
     descriptor = openSync(path, 'r');
     // Do not rely on the file's size, which a pipe or a device does not report.
     const chunks: Buffer[] = [];
-    for (let length = 0; length <= bytesMax; ) {
+    for (let length = 0; length <= bytesMax;) {
       const chunk = Buffer.alloc(CHUNK_BYTES);
       const count = readSync(descriptor, chunk);
       if (count === 0) {

@@ -8,13 +8,7 @@ export type HttpHeaders = Readonly<Record<string, string>>;
 
 /** The reason why a service rejected a request or closed a stream. */
 export type RejectionKind =
-  | PeerRefusedReason
-  | 'unauthenticated'
-  | 'forbidden'
-  | 'not-ready'
-  | 'malformed'
-  | 'no-such-endpoint'
-  | 'failed';
+  PeerRefusedReason | 'unauthenticated' | 'forbidden' | 'not-ready' | 'malformed' | 'no-such-endpoint' | 'failed';
 
 /** The default HTTP status of each kind. */
 export const STATUSES: Readonly<Record<RejectionKind, number>> = {
