@@ -43,6 +43,12 @@ export function placeOf(error: unknown): string | undefined {
   return frames.find((frame) => !/(^|[ (])node:|[/\\]node_modules[/\\]/.test(frame));
 }
 
+/** Returns ` at ` and the result of `placeOf`, or an empty text. */
+export function atPlaceOf(error: unknown): string {
+  const place = placeOf(error);
+  return place === undefined ? '' : ` at ${place}`;
+}
+
 /**
  * Returns an error with only the name, messages and stack of `error`. Its other properties are dropped, because they
  * may refer to the replicated state.

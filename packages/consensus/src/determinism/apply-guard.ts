@@ -6,8 +6,15 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { findUnsavable } from '../adapters/storage/memory/unsavable.ts';
-import { awaitNextMillisecond, type GlobalUse, isOwnCall, watchGlobals } from '../adapters/system/watch-globals.ts';
-import { placeOf } from '../base/error-text.ts';
+import {
+  awaitNextMillisecond,
+  DATE_SHIFT_MS,
+  type GlobalUse,
+  isOwnCall,
+  watchGlobals,
+  watchRehearsal,
+} from '../adapters/system/watch-globals.ts';
+import { atPlaceOf } from '../base/error-text.ts';
 import type { ApplyContext } from '../base/ports/apply-function.ts';
 import { copyOfData } from '../data/copy-data.ts';
 
@@ -90,6 +97,26 @@ export class ApplyGuard {
     }
   }
 
+  /**
+   * Wraps `apply` for a replay in which `Date` has a substitute, and nothing is printed. Each `new Date()` is a suspicion.
+   * @param isShifted - If true, the substitute is over a year behind.
+   */
+  withSubstituteDate<State, Request, Context extends ApplyContext, Response>(
+    apply: (state: State, request: Request, context: Context) => Response,
+    isShifted: boolean,
+  ): (state: State, request: Request, context: Context) => Response {
+    return (state, request, context) => {
+      const stopWatching = watchRehearsal({ shiftMs: isShifted ? DATE_SHIFT_MS : 0, watchesImports: false });
+      try {
+        return apply(state, request, context);
+      } finally {
+        for (const use of stopWatching().filter(({ name }) => name.includes('Date'))) {
+          this.#reportUse(context, use);
+        }
+      }
+    };
+  }
+
   #separateRun(command: unknown): void {
     const key = typeof command === 'string' ? command : undefined;
     const count = this.#runCounts.get(key) ?? 0;
@@ -160,11 +187,6 @@ export class ApplyGuard {
     this.#options.onViolation(error);
     throw error;
   }
-}
-
-function atPlaceOf(call: Error): string {
-  const place = placeOf(call);
-  return place === undefined ? '' : ` at ${place}`;
 }
 
 function violation({ logId }: ApplyContext, what: string): TypeError {
