@@ -66,7 +66,7 @@ export class Replica implements ReplicaId {
   readonly copyState: KindInstance['copyState'];
   /** Compares the checksum of the state with those of the other replicas. */
   readonly comparison: StateComparison;
-  /** True if the state was above its `maxBytes` when it was last measured. */
+  /** True if a timer cannot fire because the state is above its `maxBytes`. */
   readonly isFull: () => boolean;
   readonly wakeTime: StoredWakeTime;
   /** The applied index at the last call of `onSaveAttempt`. */
