@@ -89,6 +89,29 @@ test('limits an application, and counts what its state retains instead of what w
   assert.ok(count >= 9 && count <= 14, `${count} writes`);
 });
 
+test('a full application warns, keeps refusing growth after a wake, blocks a growing timer, and accepts deletions', async () => {
+  const { command, define } = appBuilder((): string[] => []);
+  const add = command({ run: (texts) => texts.push('x'.repeat(10_000)) });
+  const clear = command({ run: (texts) => texts.splice(0).length });
+  const later = command({ run: (_texts, _input, { schedule }) => schedule('t', add, undefined, { afterMs: 10 }) });
+  const cart = { ...define({ commands: { add, clear, later } }), maxBytes: 100_000 };
+  const hosts = await TestHosts.start({ kinds: { cart }, hibernateAfterMs: 5000 });
+  const { commands } = hosts.host(1).group('cart', 'large');
+  await fill(() => hosts.run(commands.add()));
+  const hasWarning = (): boolean =>
+    hosts.running.some(({ node }) => node.health().reasons.some(({ code }) => code === 'STATE_NEARLY_FULL'));
+  await hosts.until(hasWarning, 'the warning');
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  await assert.rejects(hosts.run(commands.add()), FULL);
+  await hosts.run(commands.later());
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  const { groups } = await hosts.run(hosts.host(1).status());
+  assert.equal(groups?.stuck[0]?.blockedBy, 'max-bytes');
+  await hosts.run(commands.clear());
+  await hosts.advance(1000);
+  await hosts.run(commands.add());
+});
+
 test('rejects a limit that is not a positive number or a function', async () => {
   const options = { initialState: () => ({}), apply: () => null };
   assert.throws(() => memoryKind({ ...options, maxBytes: 0 }), /maxBytes/);

@@ -6,7 +6,7 @@ import { appBuilder } from 'zlayer-consensus/app';
 import { prometheusText } from '../../consensus/src/operations/prometheus-text.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
-type Flaw = 'no timer handler' | 'no effect handler' | 'migration' | 'full';
+type Flaw = 'no timer handler' | 'no effect handler' | 'migration';
 
 /** `pay` fails until `ran` has `allowed`, so that it is still pending when a release changes. */
 function release(ran: Set<string>, flaw?: Flaw, max = 1) {
@@ -26,7 +26,7 @@ function release(ran: Set<string>, flaw?: Flaw, max = 1) {
     effects: flaw === 'no effect handler' ? { fail } : { fail, pay },
     ...(max === 2 && { versions: { min: 1, max }, migrations: { 2: () => void assert.notEqual(flaw, 'migration') } }),
   });
-  return { kinds: { wallet: { ...app, maxBytes: flaw === 'full' ? 100 : 1_000_000 } } };
+  return { kinds: { wallet: app } };
 }
 
 async function start() {
@@ -71,7 +71,6 @@ for (const [flaw, reason, max] of [
   ['no timer handler', 'handler-missing', 1],
   ['no effect handler', 'handler-missing', 1],
   ['migration', 'migration-failed', 2],
-  ['full', 'max-bytes', 1],
 ] as const) {
   test(`a group with blocked work hibernates, shows the reason, and continues after a correction: ${flaw}`, async () => {
     const { ran, hosts, group, status, metrics, asleep, deploy } = await start();

@@ -65,7 +65,9 @@ function weigh(
   let count = 0;
   for (const object of objects.values().filter(counts)) {
     bytes += ownBytesOf(object, false) - referenceBytes;
-    for (const member of membersOf(object).values().flatMap((members) => Iterator.from(members))) {
+    for (const member of membersOf(object)
+      .values()
+      .flatMap((members) => Iterator.from(members))) {
       count += 1;
       if (count > countMax) {
         return { bytes, count };
