@@ -102,7 +102,9 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
           host?.timers?.setTimer(random.between(0, effectMaxMs), () => outcome());
         });
       };
-      const { stateMachine, attach } = definition(deps, work, completedIn, { pay, transfer }).instantiate(host);
+      // The commands tell the oracles what was committed, so they run as in production.
+      const app = definition(deps, work, completedIn, { pay, transfer });
+      const { stateMachine, attach } = app.instantiate({ ...host, rehearses: false });
       return {
         stateMachine,
         attach(node) {

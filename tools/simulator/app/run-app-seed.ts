@@ -20,6 +20,7 @@ import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 import { APP_SITUATIONS, type Model, type WorkloadCalls, workload } from './app-workload.ts';
 import { ignorePlannedFailure, transferOf } from './ledger.ts';
+import { OVERFLOW_SITUATIONS, runOverflow } from './overflows.ts';
 import { CLOCK_SITUATIONS, QUIET_MS, WrongClock } from './wrong-clock.ts';
 
 const FAULTS = ['crash', 'crash', 'partition', 'transfer', 'shutdown'] as const;
@@ -46,7 +47,7 @@ class AppRun {
   readonly #trace: Trace;
   readonly #faults: ScriptedFaults;
   readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
-  readonly #situations = new Tally([...APP_SITUATIONS, ...CLOCK_SITUATIONS]);
+  readonly #situations = new Tally([...APP_SITUATIONS, ...CLOCK_SITUATIONS, ...OVERFLOW_SITUATIONS]);
   #wrongClock: WrongClock | null = null;
   /** The total duration of the outages, which is added to the wall clocks instead of being simulated. */
   #skippedMs = 0;
@@ -106,6 +107,7 @@ class AppRun {
         await this.#fault(cluster);
       }
       await this.#finish(cluster);
+      await this.#overflow();
     } catch (error) {
       this.#end({ outcome: 'liveness', property: 'timers fire and effects complete', message: String(error) });
     }
@@ -114,6 +116,18 @@ class AppRun {
       ...run,
       schedule: this.#faults.items,
       situations: situations.counts,
+    });
+  }
+
+  #overflow(): Promise<void> {
+    return runOverflow({
+      seed: this.#options.seed,
+      nodes: this.#settings.nodes,
+      config: withTuning(this.#settings.config),
+      random: this.#random.fork('overflow'),
+      trace: this.#trace,
+      situations: this.#situations,
+      onViolation: (property, message) => this.#end({ outcome: 'safety', property, message }),
     });
   }
 
