@@ -62,6 +62,8 @@ const PAIRS: readonly Pair[] = [
     title: 'two states share a stored constant',
     outcomes: [2, 1],
     async observe(line, t) {
+      // In development, a rehearsal refuses the wrong line.
+      t.mock.property(process, 'env', { ...process.env, NODE_ENV: 'production' });
       const add = line({ EMPTY_CART: { items: [] } });
       await call(t, add);
       return (await call(t, add)).value;

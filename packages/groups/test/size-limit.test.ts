@@ -97,7 +97,7 @@ test('a full application warns, keeps refusing growth after a wake, blocks a gro
   const cart = { ...define({ commands: { add, clear, later } }), maxBytes: 100_000 };
   const hosts = await TestHosts.start({ kinds: { cart }, hibernateAfterMs: 5000 });
   const { commands } = hosts.host(1).group('cart', 'large');
-  await fill(() => hosts.run(commands.add()));
+  await fill(() => hosts.run(commands.add()).then(() => hosts.advance(100)));
   const hasWarning = (): boolean =>
     hosts.running.some(({ node }) => node.health().reasons.some(({ code }) => code === 'STATE_NEARLY_FULL'));
   await hosts.until(hasWarning, 'the warning');

@@ -20,7 +20,7 @@ export async function checkDates<State, Request, Response>(
   { applied, lastIndex }: { readonly applied: AppliedRequests; readonly lastIndex: number },
 ): Promise<void> {
   const uses: TypeError[] = [];
-  const guard = new ApplyGuard({ onViolation: ignore, onSuspicion: (error) => void (uses[0] ??= error) });
+  const guard = new ApplyGuard({ onViolation: ignore, onSuspicion: (error) => uses.push(error) });
   const stateAfterReplay = async (isShifted: boolean): Promise<State> => {
     const apply = guard.withSubstituteDate(release.apply, isShifted);
     const spare = new MemStateMachine({ ...release, clock: process, timers: process, apply });
