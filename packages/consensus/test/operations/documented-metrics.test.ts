@@ -6,6 +6,7 @@ import { describe, test } from 'node:test';
 import { hostMetrics } from '../../../groups/src/status/metrics.ts';
 import { databaseMetrics } from '../../../sqlite/src/node/thread/monitoring.ts';
 import { appMetrics } from '../../src/app/metrics.ts';
+import { fullnessMetric } from '../../src/engine/apply/state-quota.ts';
 import { certificateMetric } from '../../src/operations/certificate-health.ts';
 import { METRICS } from '../../src/operations/metric-table.ts';
 import { prometheusName } from '../../src/operations/prometheus-text.ts';
@@ -17,6 +18,7 @@ const ALL_METRICS = [
   ...METRICS,
   ...[
     certificateMetric(unread),
+    fullnessMetric(unread),
     ...appMetrics(unread),
     ...databaseMetrics({ heldMs: 0 }, { lagMs: 0 }),
     ...hostMetrics(unread),

@@ -110,8 +110,9 @@ export interface SnapshotStore {
    * Replaces the saved checksum of the state, against which the replay after a crash is checked. This method is called
    * up to a few times per second, and the checksum need not survive a power cut. `null` removes the checksum, and that
    * removal must be durable. Calls take effect in order.
+   * @param wantsSync - True in the rare case that the start after a power cut would need an operator without this checksum.
    */
-  saveChecksum(checksum: StateChecksum | null): Promise<void>;
+  saveChecksum(checksum: StateChecksum | null, wantsSync?: boolean): Promise<void>;
   /** Returns the last checksum that was saved, or after a crash an earlier one; `null` if there is none. */
   loadChecksum(): Promise<StateChecksum | null>;
   /**

@@ -5,7 +5,7 @@
  *   length : u32 | checksummed: owner : string | log ID | method : string | value : string
  * ```
  *
- * It is overwritten in place and never synced, so that it does not compete with the log for the disk. After a power cut
+ * It is overwritten in place and rarely synced, so that it does not compete with the log for the disk. After a power cut
  * it may therefore be outdated, which is harmless, or unreadable, which counts as missing.
  */
 
@@ -28,7 +28,7 @@ export interface ChecksumFile {
 }
 
 /** Overwrites the checksum file. If `checksum` is `null`, removes the file durably. */
-export async function writeChecksum(target: ChecksumFile, checksum: StateChecksum | null): Promise<void> {
+export async function writeChecksum(target: ChecksumFile, checksum: StateChecksum | null, wantsSync = false): Promise<void> {
   const { fileSystem, directory, owner } = target;
   if (checksum === null) {
     await fileSystem.remove(join(directory, NAME));
@@ -45,6 +45,10 @@ export async function writeChecksum(target: ChecksumFile, checksum: StateChecksu
   const file = await fileSystem.openForWriting(join(directory, NAME));
   try {
     await file.write(0, writer.finish());
+    if (wantsSync) {
+      await file.sync();
+      await fileSystem.syncDirectory(directory);
+    }
   } finally {
     await file.close();
   }

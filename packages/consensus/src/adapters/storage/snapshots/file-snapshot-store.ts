@@ -179,9 +179,9 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  async saveChecksum(checksum: StateChecksum | null): Promise<void> {
+  async saveChecksum(checksum: StateChecksum | null, wantsSync = false): Promise<void> {
     try {
-      await this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum));
+      await this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum, wantsSync));
     } catch (error) {
       // The write may have failed because the directory was removed. `checkFiles` then throws a more useful error.
       await this.checkFiles();
