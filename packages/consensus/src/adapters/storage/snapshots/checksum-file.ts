@@ -28,7 +28,11 @@ export interface ChecksumFile {
 }
 
 /** Overwrites the checksum file. If `checksum` is `null`, removes the file durably. */
-export async function writeChecksum(target: ChecksumFile, checksum: StateChecksum | null, wantsSync = false): Promise<void> {
+export async function writeChecksum(
+  target: ChecksumFile,
+  checksum: StateChecksum | null,
+  wantsSync = false,
+): Promise<void> {
   const { fileSystem, directory, owner } = target;
   if (checksum === null) {
     await fileSystem.remove(join(directory, NAME));
