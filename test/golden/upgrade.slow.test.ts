@@ -4,8 +4,9 @@ import { readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { freeAddresses } from '../support/free-addresses.ts';
-import { PRODUCTS, productNamed, type Running, singleNode } from './products.ts';
-import { archivesIn, NEWEST_RELEASE, RELEASES, unpack } from './releases.ts';
+import { PRODUCTS, productNamed, productsOf, type Running, singleNode } from './products.ts';
+import { recordData } from './record-data.ts';
+import { archivesIn, NEWEST_RELEASE, newDirectory, RELEASES, unpack } from './releases.ts';
 import { decodeTraffic, type Packet, replayTraffic } from './traffic.ts';
 
 const TIMEOUT_MS = 30_000;
@@ -64,5 +65,16 @@ for (const release of RELEASES) {
 }
 
 test('the newest release has data of every product', () => {
-  assert.deepEqual(archivesIn(NEWEST_RELEASE, 'data').toSorted(), Object.keys(PRODUCTS).sort());
+  const names = productsOf(NEWEST_RELEASE).map(([name]) => name);
+  assert.deepEqual(archivesIn(NEWEST_RELEASE, 'data').toSorted(), names.sort());
 });
+
+for (const name of Object.keys(PRODUCTS).filter((each) => !archivesIn(NEWEST_RELEASE, 'data').includes(each))) {
+  test(`${name}: the data that the next release will record can be read`, async (t) => {
+    const root = newDirectory(t);
+    await recordData(productNamed(name), root, (await freeAddresses(1))[0] ?? '');
+    for (const source of ['stopped', 'killed', 'restored']) {
+      await checkData(root, name, source);
+    }
+  });
+}

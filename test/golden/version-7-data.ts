@@ -14,7 +14,7 @@ import { startNode } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
 import { startHost } from 'zlayer-groups';
 import { eventually } from '../../tools/chaos/support/failure.ts';
-import { CENTURY_MS, callHost, operationsOf, PRODUCTS, type Running, type Settings, singleNode } from './products.ts';
+import { CENTURY_MS, callHost, operationsOf, productsOf, type Running, type Settings, singleNode } from './products.ts';
 import { copyData, extract, formatOf } from './releases.ts';
 
 const PREVIOUS_RELEASE = join(import.meta.dirname, '0.9.0');
@@ -111,7 +111,7 @@ export async function recordVersion7(root: string, address: string): Promise<str
     copyData(settings.directory, join(root, holder, 'stopped'));
     names.push(...['killed', 'stopped', 'backup', 'items.json'].map((name) => `${holder}/${name}`));
   }
-  for (const [name, product] of Object.entries(PRODUCTS)) {
+  for (const [name, product] of productsOf('0.10.0')) {
     const settings = singleNode(join(extract(PREVIOUS_RELEASE, `${name}.data`, join(root, name)), 'killed'), address);
     const node = await product.start(settings);
     try {

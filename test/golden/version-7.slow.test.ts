@@ -8,7 +8,7 @@ import { openStateReader } from 'zlayer-consensus-lmdb';
 import { encodeUpgrade } from '../../packages/consensus/src/codec/session-bytes.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { callHost, PRODUCTS, singleNode } from './products.ts';
+import { callHost, productsOf, singleNode } from './products.ts';
 import { copyOf, extract, formatOf, watchCommands } from './releases.ts';
 import { HOLDERS, type Items, recordVersion7, startItems } from './version-7-data.ts';
 
@@ -74,7 +74,7 @@ for (const holder of HOLDERS) {
   }
 }
 
-for (const [name, product] of Object.entries(PRODUCTS)) {
+for (const [name, product] of productsOf(RELEASE)) {
   test(`${name}: a node that was upgraded and then killed has the items of both versions`, async (t) => {
     const directory = join(copyOf(t, join(recorded, 'products')), name);
     assert.equal(formatOf(directory), 7);
