@@ -109,7 +109,7 @@ export class SavedObjects {
       }
       const type = containerTypeOf(object);
       const isPlain = type !== null || types.isDate(object) || isBinary(object);
-      const size = type === null ? 1 : 1 + memberCountOf(object);
+      const size = isPlain ? 1 + memberCountOf(object) : 0;
       if (isPlain && size <= this.#membersLeft) {
         this.#membersLeft -= size;
         const saved = new SavedObject(object);
@@ -122,7 +122,13 @@ export class SavedObjects {
   }
 }
 
+/** This many bytes of binary data count as one member. */
+const BYTES_PER_MEMBER = 256;
+
 function memberCountOf(container: object): number {
+  if (isBinary(container)) {
+    return container.byteLength / BYTES_PER_MEMBER;
+  }
   if (isCollection(container)) {
     return container.size;
   }
