@@ -3,6 +3,7 @@ import type { AnyMutant } from '../mutant.ts';
 
 const EXECUTOR = 'packages/consensus/src/app/executor.ts';
 const TRANSACTION = 'packages/consensus/src/journal/transaction.ts';
+const OVERFLOW_CHECK = 'packages/consensus/src/cluster/overflow-check.ts';
 const JOURNAL_TESTS = 'packages/consensus/test/journal';
 const LOG_TIME = 'packages/consensus/src/core/role/log-time.ts';
 
@@ -38,6 +39,22 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     origin: 'the hazard of copying only what the journal changes',
     patches: [{ file: TRANSACTION, search: 'onMoved(tracked.original);', replace: '' }],
     test: `${JOURNAL_TESTS}/random-snapshots.slow.test.ts`,
+  },
+  {
+    name: 'overflow-by-majority-alone',
+    bug: 'A majority that overflows the stack discards a command, although the crashed leader has completed and acknowledged it.',
+    origin: 'the obvious way to agree on an overflow',
+    patches: [
+      { file: OVERFLOW_CHECK, search: 'nodes.keys().filter(mayHaveResponded)', replace: 'nodes.keys().take(0)' },
+    ],
+    options: { workload: 'app', durationMs: 500, nodes: 3 },
+  },
+  {
+    name: 'overflow-after-restart-counts',
+    bug: 'A restarted node trusts its own stack overflow, although its previous process has completed the command.',
+    origin: 'the hazard of a result that depends on the process',
+    patches: [{ file: OVERFLOW_CHECK, search: 'index <= this.#startIndex', replace: 'index <= -this.#startIndex' }],
+    options: { workload: 'app', durationMs: 500, nodes: 1 },
   },
   {
     name: 'replaced-timer-fires',
