@@ -1,6 +1,8 @@
 /** A `GroupClient` bounds its writes, without letting one group hold up the others. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { BusyError } from 'zlayer-consensus';
+import { AdmissionControl } from '../../consensus/src/engine/calls/admission.ts';
 import { Callers, withSlowLink } from '../../consensus/test/support/slow-link.ts';
 import { list } from './support/kinds.ts';
 import { TestHosts } from './support/test-hosts.ts';
@@ -37,4 +39,33 @@ test('writes to a group without a quorum do not delay those to another group', a
     assert.equal(await hosts.run(healthy.propose('c', { timeoutMs: 1000 })), 3 + round);
     await hosts.run(outcomes);
   }
+});
+
+test('5,000 first writes to one group wait instead of failing', async () => {
+  const hosts = await TestHosts.start({ kinds, hostCount: 1 });
+  const group = hosts.connect([1]).client.group('list', 'a');
+  const lengths = await hosts.run(Promise.all(Array.from({ length: 5000 }, () => group.propose('x'))));
+  assert.equal(Math.max(...lengths), 5000);
+});
+
+test('a BUSY of one group holds back only the writes to that group', async (t) => {
+  const hosts = await TestHosts.start({ kinds, hostCount: 1 });
+  const { client } = hosts.connect([1]);
+  const [busy, other] = [client.group('list', 'a'), client.group('list', 'b')];
+  await hosts.run(Promise.all([busy.propose('x'), other.propose('x')]));
+  const refuse = (): never => {
+    throw new BusyError('maxQueueDelayMs', 'overloaded', 1000);
+  };
+  t.mock.method(AdmissionControl.prototype, 'enter', refuse, { times: 1 });
+  const done: string[] = [];
+  const refused = busy.propose('x').then(() => done.push('refused'));
+  await hosts.advance(100);
+  await hosts.run(
+    Promise.all([
+      refused,
+      busy.propose('x').then(() => done.push('held')),
+      other.propose('x').then(() => done.push('other')),
+    ]),
+  );
+  assert.deepEqual(done, ['other', 'refused', 'held']);
 });

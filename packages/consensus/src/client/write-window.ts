@@ -4,17 +4,20 @@
  * client instead, where it expires at no cost to the cluster.
  *
  * The window shrinks by one for each write that ends without a response, and grows with each response, as TCP's does.
- * A pause or a failover therefore changes little, while lasting timeouts leave one write at a time.
+ * A pause or a failover therefore changes little, while lasting timeouts leave one write at a time. A write that is
+ * refused with `retryAfterMs` shrinks it too, and closes it for that time.
  *
  * Writes to different groups do not share their fate: those to a group without a quorum would fill the window, and keep
  * the others out. While writes wait, the client of groups therefore sends a *marker*, a small request behind those in
- * flight. Its response shows that the host has read them, so they leave the window.
+ * flight. Its response shows that the host has read them, so they leave the window. Each group therefore has a window
+ * of its own in front of the client's, and a refusal closes only that one.
  */
 
 import { whenAborted } from '../base/abort.ts';
 import type { Deadline } from '../base/deadline.ts';
 import { BusyError } from '../base/errors.ts';
-import type { Clock } from '../base/ports/clock.ts';
+import type { Clock, Timers } from '../base/ports/clock.ts';
+import { sleep } from '../base/retry.ts';
 
 /**
  * A hidden option of `ConsensusClient.propose`: the write does not wait for room. It is for callers that have one small
@@ -23,6 +26,15 @@ import type { Clock } from '../base/ports/clock.ts';
 export const SKIPS_WRITE_WINDOW: unique symbol = Symbol('skipsWriteWindow');
 
 const INITIAL_WRITES = 256;
+
+/**
+ * Less than half of what a session may have pending. If all responses arrive at once, the next writes take their
+ * numbers before the previous ones have been released.
+ */
+const WINDOW_WRITES_MAX = 1792;
+
+/** The last write may exceed this. With one of `maxRequestBytes`, the writes still fit into the default send queue. */
+const WINDOW_BYTES_MAX = 16 * 1024 * 1024;
 
 /** The limit on the waiting writes. Each counts with `WAITER_BYTES` more than its size, which also limits their number. */
 const WAITING_WRITE_BYTES_MAX = 64 * 1024 * 1024;
@@ -35,6 +47,7 @@ const SLOW_SHARE = 1 / 4;
 interface Cohort {
   /** The number of these writes that count as in flight. */
   count: number;
+  bytes: number;
   isRead: boolean;
 }
 
@@ -42,6 +55,7 @@ interface Cohort {
 export interface WriteSlot {
   readonly cohort: Cohort;
   readonly enteredMs: number;
+  readonly bytes: number;
 }
 
 interface Waiter {
@@ -54,6 +68,11 @@ interface Waiter {
 
 export interface WriteWindowDeps {
   readonly clock: Clock;
+  readonly timers: Timers;
+  /** Aborts when the client is closed. */
+  readonly closed: AbortSignal;
+  /** The size of the waiting writes. All windows of a client share it. */
+  readonly waiting: { bytes: number };
   /** The error of the latest failed attempt to reach the cluster, if no call has succeeded since. */
   readonly lastError: () => Error | null;
   /** Resolves with the response to a marker. `null` if all writes go to one Raft group. */
@@ -64,16 +83,20 @@ export class WriteWindow {
   readonly #deps: WriteWindowDeps;
   #size = INITIAL_WRITES;
   #inFlight = 0;
+  #inFlightBytes = 0;
+  /** The number of refusals whose `retryAfterMs` has not passed. */
+  #closureCount = 0;
   /** The shortest time to a response so far. That much is the distance to the cluster, and not a queue. */
   #fastestMs = Number.POSITIVE_INFINITY;
   /** The time to the latest response; infinite after a silence. */
   #latestMs = Number.POSITIVE_INFINITY;
   #oldest: Waiter | null = null;
   #newest: Waiter | null = null;
-  #waitingBytes = 0;
+  /** The waiting writes that were sent before. They go first, because a session limits how many may overtake them. */
+  readonly #retries = new Set<Waiter>();
   /** True from a long or failed wait until no waiter is left. See `#nextWaiter`. */
   #isShedding = false;
-  #cohort: Cohort = { count: 0, isRead: false };
+  #cohort: Cohort = { count: 0, bytes: 0, isRead: false };
   /** The earlier cohorts whose writes may be unread. */
   #marked: Cohort[] = [];
   #isMarking = false;
@@ -82,9 +105,9 @@ export class WriteWindow {
     this.#deps = deps;
   }
 
-  /** Returns a slot for a call that has just begun; `null` if it must `wait`. Pass every slot to `leave`. */
-  tryEnter({ startedMs }: Deadline): WriteSlot | null {
-    return this.#inFlight < this.#size ? this.#enter(startedMs) : null;
+  /** Returns a slot for a write; `null` if it must `wait`. Pass every slot to `leave`. */
+  tryEnter(bytes: number): WriteSlot | null {
+    return this.#hasRoom ? this.#enter(bytes) : null;
   }
 
   /**
@@ -92,9 +115,10 @@ export class WriteWindow {
    * @param signal - Aborts with the caller's signal or at the deadline.
    * @throws BusyError if `signal` aborts first, or too many writes wait
    */
-  wait(deadline: Deadline, signal: AbortSignal, sizeBytes: number): Promise<WriteSlot> {
-    const bytes = sizeBytes + WAITER_BYTES;
-    if (signal.aborted || this.#waitingBytes + bytes > WAITING_WRITE_BYTES_MAX) {
+  wait(deadline: Deadline, signal: AbortSignal, bytes: number, isRetry = false): Promise<WriteSlot> {
+    const { waiting } = this.#deps;
+    const isFull = waiting.bytes + bytes + WAITER_BYTES > WAITING_WRITE_BYTES_MAX;
+    if (signal.aborted || (isFull && !isRetry)) {
       return Promise.reject(this.#busyError());
     }
     const { promise, resolve, reject } = Promise.withResolvers<WriteSlot>();
@@ -113,7 +137,10 @@ export class WriteWindow {
     }
     this.#oldest ??= waiter;
     this.#newest = waiter;
-    this.#waitingBytes += bytes;
+    waiting.bytes += bytes + WAITER_BYTES;
+    if (isRetry) {
+      this.#retries.add(waiter);
+    }
     void this.#mark();
     return promise;
   }
@@ -125,35 +152,63 @@ export class WriteWindow {
     this.#fastestMs = Math.min(this.#fastestMs, tookMs);
     const isSlow = tookMs - this.#fastestMs > SLOW_SHARE * (timeoutMs - this.#fastestMs);
     const isFull = this.#inFlight >= this.#size;
-    if (isFull || (this.#size < INITIAL_WRITES && !isSlow)) {
-      this.#size += isSlow ? 1 / this.#size : 1;
+    const mayGrow = isFull || (this.#size < INITIAL_WRITES && !isSlow);
+    // While it is closed, the responses only drain the queue that has caused the refusal.
+    if (mayGrow && this.#closureCount === 0) {
+      this.#size = Math.min(WINDOW_WRITES_MAX, this.#size + (isSlow ? 1 / this.#size : 1));
     }
   }
 
   /** Narrows the window after a write was sent, and its call has ended without a response. Call it before `leave`. */
   onSilence({ cohort }: WriteSlot): void {
     if (!cohort.isRead) {
-      this.#size = Math.max(1, this.#size - 1);
+      this.#shrink();
       this.#latestMs = Number.POSITIVE_INFINITY;
     }
   }
 
-  leave({ cohort }: WriteSlot): void {
+  /** Narrows the window after a write was refused, and admits none for `closedMs`. Call it before `leave`. */
+  onRefusal(closedMs: number): void {
+    const reopen = (): void => {
+      this.#closureCount -= 1;
+      this.#admitWaiters();
+    };
+    this.#shrink();
+    this.#closureCount += 1;
+    // Once the client is closed, the waiting writes must be admitted in order to fail.
+    sleep(this.#deps.timers, closedMs, this.#deps.closed).then(reopen, reopen);
+  }
+
+  leave({ cohort, bytes }: WriteSlot): void {
     if (!cohort.isRead) {
       cohort.count -= 1;
+      cohort.bytes -= bytes;
       this.#inFlight -= 1;
+      this.#inFlightBytes -= bytes;
     }
     this.#admitWaiters();
   }
 
-  #enter(enteredMs: number): WriteSlot {
+  get #hasRoom(): boolean {
+    return this.#inFlight < this.#size && this.#inFlightBytes < WINDOW_BYTES_MAX && this.#closureCount === 0;
+  }
+
+  #shrink(): void {
+    // A few large writes fill the window long before their number does.
+    const usedSize = this.#inFlightBytes < WINDOW_BYTES_MAX ? this.#size : Math.min(this.#size, this.#inFlight);
+    this.#size = Math.max(1, usedSize - 1);
+  }
+
+  #enter(bytes: number): WriteSlot {
     this.#inFlight += 1;
+    this.#inFlightBytes += bytes;
     this.#cohort.count += 1;
-    return { cohort: this.#cohort, enteredMs };
+    this.#cohort.bytes += bytes;
+    return { cohort: this.#cohort, enteredMs: this.#deps.clock.nowMs(), bytes };
   }
 
   #admitWaiters(): void {
-    while (this.#inFlight < this.#size) {
+    while (this.#hasRoom) {
       const waiter = this.#nextWaiter();
       if (waiter === null) {
         return;
@@ -162,15 +217,19 @@ export class WriteWindow {
       const { startedMs, timeoutMs } = waiter.deadline;
       this.#isShedding ||= nowMs - startedMs > SLOW_SHARE * timeoutMs;
       this.#remove(waiter);
-      waiter.admit(this.#enter(nowMs));
+      waiter.admit(this.#enter(waiter.bytes));
     }
   }
 
   /**
    * While shedding, the newest write goes first, because it can still succeed. If the oldest can too, as after a pause, it
-   * keeps its turn: a session refuses new requests once too many have overtaken its oldest.
+   * keeps its turn.
    */
   #nextWaiter(): Waiter | null {
+    const [retry] = this.#retries;
+    if (retry !== undefined) {
+      return retry;
+    }
     if (!this.#isShedding || this.#oldest === null) {
       return this.#oldest;
     }
@@ -179,7 +238,8 @@ export class WriteWindow {
     return hasEnoughTime ? this.#oldest : this.#newest;
   }
 
-  #remove({ older, newer, bytes }: Waiter): void {
+  #remove(waiter: Waiter): void {
+    const { older, newer, bytes } = waiter;
     if (older === null) {
       this.#oldest = newer;
     } else {
@@ -190,7 +250,8 @@ export class WriteWindow {
     } else {
       newer.older = older;
     }
-    this.#waitingBytes -= bytes;
+    this.#retries.delete(waiter);
+    this.#deps.waiting.bytes -= bytes + WAITER_BYTES;
     this.#isShedding &&= this.#oldest !== null;
   }
 
@@ -203,7 +264,7 @@ export class WriteWindow {
     this.#isMarking = true;
     while (this.#oldest !== null) {
       this.#marked = [...this.#marked, this.#cohort].filter(({ count }) => count > 0);
-      this.#cohort = { count: 0, isRead: false };
+      this.#cohort = { count: 0, bytes: 0, isRead: false };
       // The writes themselves report whatever makes a marker fail.
       const hasResponse = await sendMarker().then(
         () => true,
@@ -215,6 +276,7 @@ export class WriteWindow {
       for (const cohort of this.#marked.splice(0)) {
         cohort.isRead = true;
         this.#inFlight -= cohort.count;
+        this.#inFlightBytes -= cohort.bytes;
       }
       this.#admitWaiters();
       // The admitted writes must be sent before the next marker.
@@ -226,6 +288,7 @@ export class WriteWindow {
   #busyError(): BusyError {
     const cause = this.#deps.lastError();
     const detail = cause === null ? '' : ` (${cause.message})`;
-    return new BusyError('requests', `earlier writes of this client have no response yet${detail}; retry later`);
+    const problem = this.#closureCount > 0 ? 'were refused for overload' : 'have no response yet';
+    return new BusyError('requests', `earlier writes of this client ${problem}${detail}; retry later`);
   }
 }

@@ -10,6 +10,7 @@ import { checkOptions, integerAtLeast, type OptionRules } from '../../base/valid
 import {
   encodeClose,
   encodeRegistration,
+  isInSession,
   numberIn,
   putSessionHeader,
   UNACKNOWLEDGED_MAX,
@@ -42,18 +43,31 @@ export type Recover<T, Options> = (
   deadline: Deadline,
 ) => T | Promise<T>;
 
+/** Numbers the requests of a session. */
+export interface RequestNumbers {
+  /**
+   * Writes the session header with the next number into `payload`.
+   * @param reserved - How many of the numbers that may be pending are left for other requests.
+   * @throws BusyError if the number would be too far ahead of the oldest pending one
+   */
+  assign(payload: Uint8Array, reserved?: number): void;
+}
+
 export interface SessionDeps<Options extends SessionCallOptions> {
   readonly timers: Timers;
   /** Validates the options of a call and starts its deadline. */
   readonly deadline: (options: Options | undefined) => Deadline;
   /** Encodes a request, leaving space for the session header. Throws if it cannot be sent at all. */
   readonly encode: (request: unknown) => Uint8Array;
-  /** Proposes a payload. It retries only attempts that certainly were not applied. */
+  /**
+   * Proposes a payload. It retries only attempts that certainly were not applied. `first` is given when a request
+   * is first sent: it must then get a number before its first attempt, and `recover` handles its failure.
+   */
   readonly send: <T>(
     payload: Uint8Array,
     options: Options | undefined,
     toResult: SessionResultMapper<T>,
-    recover?: Recover<T, Options>,
+    first?: { readonly numbers: RequestNumbers; readonly recover: Recover<T, Options> },
   ) => Promise<T>;
   /** True once the node has stopped or the client is closed. */
   readonly isStopped: () => boolean;
@@ -116,8 +130,8 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
    * @returns The state machine's response.
    * @throws `INDETERMINATE` if the outcome is still unknown at the deadline, or when the session expires. The request
    * will not be applied after this session's next request.
-   * @throws `BUSY` if 4,096 requests were made since the oldest pending request, and the errors of
-   * `ConsensusNode.propose`
+   * @throws `BUSY` on a node if 4,096 requests were made since the oldest pending request, and the errors of
+   * `ConsensusNode.propose`. In a client, such a request waits.
    * @throws `SESSION_EXPIRED` after `close`; the request was not applied
    */
   propose(request: Request, options?: Options): Promise<Response> {
@@ -173,13 +187,14 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   #send(
     payload: Uint8Array,
     options: Options | undefined,
-    { numbers, toResult, recover }: Registration<Response, Options>,
+    registration: Registration<Response, Options>,
   ): Promise<Response> {
-    const number = numbers.assign(payload);
     try {
-      return this.#deps.send(payload, options, toResult, recover);
+      return this.#deps.send(payload, options, registration.toResult, registration);
     } catch (error) {
-      numbers.release(number);
+      if (isInSession(payload)) {
+        registration.numbers.release(numberIn(payload));
+      }
       throw error;
     }
   }
@@ -192,13 +207,19 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   ): Promise<Response> {
     const { send, isStopped } = this.#deps;
     const { payload, deadline } = call;
+    const hasNumber = isInSession(payload);
+    if (!hasNumber) {
+      throw firstError;
+    }
     if (codeOf(firstError) === 'SESSION_EXPIRED') {
       if (this.#registration === registration) {
         this.#registration = null;
       }
       // The only attempt so far was refused, so sending the request in a new session cannot apply it twice. Copy the
       // payload: it gets a new header, and a log may still reference the bytes that were sent.
-      return await this.#registerAndSend({ ...call, payload: new Uint8Array(payload) });
+      const copy = new Uint8Array(payload);
+      putSessionHeader(copy, 0, 0, 0);
+      return await this.#registerAndSend({ ...call, payload: copy });
     }
     const number = numberIn(payload);
     const mayRetry = isOutcomeUnknown(firstError) && deadline.remainingMs !== 0 && deadline.signal?.aborted !== true;
@@ -294,7 +315,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
 }
 
 /** Assigns the sequence numbers of a session, and tracks which requests are still pending. */
-class SequenceNumbers {
+class SequenceNumbers implements RequestNumbers {
   readonly sessionId: number;
   #last = 0;
   /** No request up to this number is pending. The cluster discards their cached responses. */
@@ -306,18 +327,14 @@ class SequenceNumbers {
     this.sessionId = sessionId;
   }
 
-  /**
-   * Writes the session header with the next number into `payload`, and returns that number.
-   * @throws BusyError if the number would be too far ahead of the oldest pending one
-   */
-  assign(payload: Uint8Array): number {
-    if (this.#last - this.#acknowledgedUpTo >= UNACKNOWLEDGED_MAX) {
-      const message = `this session has made ${UNACKNOWLEDGED_MAX} requests since its oldest pending one; retry later`;
-      throw new BusyError('session', message);
+  assign(payload: Uint8Array, reserved = 0): void {
+    const countMax = UNACKNOWLEDGED_MAX - reserved;
+    if (this.#last - this.#acknowledgedUpTo >= countMax) {
+      const message = `this session has made ${countMax} requests since its oldest pending one; retry later`;
+      throw new BusyError('session', message, PAUSE_MS);
     }
     this.#last += 1;
     putSessionHeader(payload, this.sessionId, this.#last, this.#acknowledgedUpTo);
-    return this.#last;
   }
 
   /** Marks a request as no longer pending. Once the cluster learns this, it will never apply that request. */
