@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import Fastify from 'fastify';
 import { stopOnSignals } from 'zlayer-consensus';
-import { httpStatus } from 'zlayer-consensus/app';
+import { httpError, httpStatus } from 'zlayer-consensus/app';
 import { startHost } from 'zlayer-groups';
 import { kinds } from './room.ts';
 
@@ -13,7 +13,11 @@ const { PEERS = LOCAL_PEERS, PORT, DATA } = process.env;
 const peers = PEERS.split(',');
 const page = await readFile(new URL('page.html', import.meta.url));
 
-const http = Fastify().setErrorHandler((error, _request, reply) => reply.code(httpStatus(error)).send(error));
+const http = Fastify().setErrorHandler((error, _request, reply) => {
+  const status = httpStatus(error);
+  if (status === 500) console.error(error);
+  return reply.code(status).send(httpError(error));
+});
 
 http.get('/', (_request, reply) => reply.redirect('/rooms/lobby'));
 http.get('/rooms/:room', (_request, reply) => reply.type('text/html').send(page));

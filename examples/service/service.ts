@@ -2,7 +2,7 @@
 import { Cron } from 'croner';
 import Fastify from 'fastify';
 import { startNode, stopOnSignals } from 'zlayer-consensus';
-import { appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
+import { appBuilder, httpError, httpStatus, reject } from 'zlayer-consensus/app';
 import { z } from 'zod';
 
 const { command, effect, define } = appBuilder(() => new Map<string, number>());
@@ -39,7 +39,11 @@ const { PEERS = '127.0.0.1:9001,127.0.0.1:9002,127.0.0.1:9003', PORT, DATA } = p
 const peers = PEERS.split(',');
 const directory = `${DATA || 'data'}/service-${id}`;
 const node = await startNode({ id, address: peers[id - 1] ?? '', peers, directory, app });
-const http = Fastify().setErrorHandler((error, _request, reply) => reply.code(httpStatus(error)).send(error));
+const http = Fastify().setErrorHandler((error, _request, reply) => {
+  const status = httpStatus(error);
+  if (status === 500) console.error(error);
+  return reply.code(status).send(httpError(error));
+});
 http.post<{ Params: { user: string } }>('/hits/:user', async ({ params, headers }, reply) => {
   const result = await node.commands.hit(params, { idempotencyKey: headers['idempotency-key']?.toString() });
   return reply.code(httpStatus(result)).send(result);

@@ -7,7 +7,16 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { fileNameOf, findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
-const GUIDES = ['leader-election', 'cron', 'heartbeats', 'paging', 'rate-limiter', 'idempotent-http-api', 'outbox'];
+const GUIDES = [
+  'leader-election',
+  'cron',
+  'heartbeats',
+  'paging',
+  'rate-limiter',
+  'idempotent-http-api',
+  'authorization',
+  'outbox',
+];
 
 const folder = temporaryDirectory();
 symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), join(folder, 'node_modules'));
