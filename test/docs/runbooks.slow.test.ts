@@ -4,10 +4,13 @@ import { execFile } from 'node:child_process';
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { startNode } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
+import { ConsensusClient } from 'zlayer-consensus/client';
 import { lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
+import { GroupClient, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -18,6 +21,7 @@ const MAIN = fileURLToPath(new URL('../../packages/cli/src/main.ts', import.meta
 const NODE = `"${process.execPath}" --conditions=zlayer-source --no-warnings`;
 const PROGRAM = `${NODE} "${MAIN}"`;
 const RECOVERY_PAGE = 'docs/operations/disaster-recovery.md';
+const DIVERGENCE_PAGE = 'docs/operations/state-divergence.md';
 const [TOKEN, WRITER_TOKEN] = ['the-secret-of-the-cluster', 'the-secret-of-a-writer'];
 
 function commandsOf(page: string, level: number, title: string, position = 0): string[] {
@@ -36,17 +40,27 @@ interface Account {
 function accountsApp(fee: bigint, send: (name: string) => void) {
   const { command, query, effect, define } = appBuilder(() => ({ accounts: new Map<string, { balance: bigint }>() }));
   const welcome = effect({ run: async ({ name }: { name: string; at: Date }) => send(name), maxAttempts: 1 });
+  const report = effect({
+    run: (_name: string) => assert.fail('no report'),
+    queueOf: (name) => name,
+    backoffMs: 300_000,
+  });
   const commands = {
     open: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 0n }) }),
     deposit: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 400n - fee }) }),
     greet: command({ run: (_state, name: string, { emit }) => void emit(welcome, { name, at: new Date(0) }) }),
+    audit: command({ run: (_state, name: string, { emit }) => void emit(report, name) }),
     deleteAll: command({ run: ({ accounts }) => accounts.clear() }),
     restoreAccount: command({
       run: ({ accounts }, { name, balance }: Account) =>
         !accounts.has(name) && accounts.set(name, { balance }).has(name),
     }),
   };
-  return define({ commands, queries: { all: query({ run: ({ accounts }) => [...accounts] }) }, effects: { welcome } });
+  return define({
+    commands,
+    queries: { all: query({ run: ({ accounts }) => [...accounts] }) },
+    effects: { welcome, report },
+  });
 }
 
 /** The calls of `accountsApp` that a repair needs. */
@@ -73,7 +87,7 @@ function accountsInLmdb(directory: string) {
 
 async function startService(
   t: TestContext,
-  { badNodeId = 0, isInLmdb = false, send = (_name: string): void => undefined } = {},
+  { badNodeIds = [] as number[], isInLmdb = false, send = (_name: string): void => undefined } = {},
 ) {
   const folder = temporaryDirectory();
   const peers = await freeAddresses(3);
@@ -81,7 +95,7 @@ async function startService(
   const log = (_fields: unknown, message: string): void => void logged.push(message);
   writeFileSync(join(folder, 'token'), TOKEN);
   writeFileSync(join(folder, 'writer'), WRITER_TOKEN);
-  const start = async (id: number) => {
+  const start = async (id: number, fee = badNodeIds.includes(id) ? 1n : 0n) => {
     const others: object = isInLmdb ? { app: accountsInLmdb(join(folder, `node-${id}`, 'state')) } : {};
     const node = await startNode({
       id,
@@ -91,15 +105,20 @@ async function startService(
       credentials: { writer: { role: 'write', token: WRITER_TOKEN } },
       logger: { debug: log, info: log, warn: log, error: log },
       config: REAL_TIME_CONFIG,
-      app: accountsApp(id === badNodeId ? 1n : 0n, send),
+      app: accountsApp(fee, send),
       peers,
       ...others,
     });
     t.after(() => node.shutdown());
     return node;
   };
-  /** Resolves with stdout and stderr, once the command has exited with `code`. */
-  const run = async (command: string, code = 0): Promise<string> => {
+  const nodes = await Promise.all([start(1), start(2), start(3)]);
+  return { nodes, start, peers, run: shellIn(folder, peers), logged, folder };
+}
+
+/** The returned function resolves with stdout and stderr, once the command has exited with `code`. */
+function shellIn(folder: string, peers: readonly string[]) {
+  return async (command: string, code = 0): Promise<string> => {
     const line = command
       .replace(/^node/, NODE)
       .replace('zlayer-consensus', PROGRAM)
@@ -111,11 +130,33 @@ async function startService(
     assert.equal(found, code, `${command}\n${text}`);
     return text;
   };
-  return { nodes: await Promise.all([start(1), start(2), start(3)]), run, logged, folder };
+}
+
+/** Deposits into one new account after another. The returned function ends that, and resolves with the accounts. */
+function startLoad(t: TestContext, deposit: (name: string) => Promise<unknown>) {
+  const names: string[] = [];
+  let isEnded = false;
+  const loading = (async () => {
+    while (!isEnded) {
+      const name = `user-${names.length}`;
+      await deposit(name);
+      names.push(name);
+      await setTimeout(100);
+    }
+  })();
+  const end = async () => {
+    isEnded = true;
+    await loading;
+    return names.map((name) => [name, { balance: 400n }]);
+  };
+  t.after(() => end().catch(() => undefined));
+  /** Resolves once three more deposits have succeeded. */
+  const progress = (count = names.length + 3) => Promise.race([loading, until(() => names.length >= count)]);
+  return { progress, end };
 }
 
 test('finds the one row that a bad release has changed', async (t) => {
-  const { nodes, run } = await startService(t, { badNodeId: 3 });
+  const { nodes, run } = await startService(t, { badNodeIds: [3] });
   const [node, , bad] = nodes;
   await Promise.all(Array.from({ length: 350 }, (_, number) => node.commands.open(`user-${number}`)));
   await node.commands.deposit('user-17').catch((error) => assert.equal(error.code, 'INDETERMINATE'));
@@ -123,7 +164,7 @@ test('finds the one row that a bad release has changed', async (t) => {
   await until(() => reason() !== undefined && node.health().ready && bad.metrics().state !== 'leader');
   assert.match(reason()?.message ?? '', /backup --url URL --force.*inspect --state/);
 
-  const commands = commandsOf('docs/operations/state-divergence.md', 2, 'Looking at a fenced state');
+  const commands = commandsOf(DIVERGENCE_PAGE, 2, 'Looking at a fenced state');
   const ofFenced = commands[1] ?? '';
   assert.match(await run(ofFenced.replace(' --force', ''), 1), /node 3 is not ready: .*\(--force/);
   assert.match(await run(`${ofFenced} /data/node-2`, 1), /belongs to node 2, but node 3 responds/);
@@ -135,6 +176,92 @@ test('finds the one row that a bad release has changed', async (t) => {
     '< {"path":["state","accounts",{"key":"user-17"}],"value":{"balance":{"$bigint":"400"}}}',
     '> {"path":["state","accounts",{"key":"user-17"}],"value":{"balance":{"$bigint":"399"}}}',
   ]);
+});
+
+test('rolls back a wrong majority of nodes under load, and no write fails', async (t) => {
+  const { nodes, start, peers, run } = await startService(t, { badNodeIds: [1, 2] });
+  const client = new ConsensusClient({ endpoints: peers, authToken: TOKEN, timeoutMs: 30_000 });
+  const load = startLoad(t, client.app<ReturnType<typeof accountsApp>>().commands.deposit);
+  t.after(() => client.close());
+  const fencedIds = () =>
+    nodes
+      .filter((node) => node.health().reasons.some(({ code }) => code === 'STATE_DIVERGED'))
+      .map((node) => node.nodeId);
+  const rollBack = async (id: number): Promise<void> => {
+    await nodes[id - 1]?.shutdown();
+    await load.progress();
+    nodes[id - 1] = await start(id, 0n);
+  };
+  const [toFirst = '', toSecond = ''] = commandsOf(DIVERGENCE_PAGE, 2, 'Rolling back a wrong majority');
+  await until(() => fencedIds().join() === '3');
+  await rollBack(1);
+  await until(() => fencedIds().length === 2);
+  await run(toFirst);
+  await until(() => fencedIds().join() === '2' && nodes[0].health().ready && nodes[2].health().ready);
+  await rollBack(2);
+  await run(toSecond);
+  await load.progress();
+  const accounts = await load.end();
+  for (const node of nodes) {
+    assert.deepEqual(await node.queries.all(), accounts);
+  }
+});
+
+test('rolls back a wrong majority of hosts under load, and no write fails', async (t) => {
+  const [folder, peers] = [temporaryDirectory(), await freeAddresses(3)];
+  writeFileSync(join(folder, 'token'), TOKEN);
+  const run = shellIn(folder, peers);
+  const start = async (id: number, fee: bigint) => {
+    const kinds = { bank: accountsApp(fee, () => undefined) };
+    const place = { id, address: peers[id - 1] ?? '', peers, directory: join(folder, `host-${id}`) };
+    const logger = { debug() {}, info() {}, warn() {}, error() {} };
+    const host = await startHost({ ...place, authToken: TOKEN, config: REAL_TIME_CONFIG, logger, kinds });
+    t.after(() => host.shutdown());
+    return host;
+  };
+  const hosts = await Promise.all([start(1, 1n), start(2, 1n), start(3, 0n)]);
+  const client = new GroupClient<{ bank: ReturnType<typeof accountsApp> }>({
+    endpoints: peers,
+    authToken: TOKEN,
+    timeoutMs: 30_000,
+  });
+  const load = startLoad(t, (name) => client.group('bank', 'north').commands.deposit(name));
+  t.after(() => client.close());
+  const fencedIds = async () => (await hosts[2].status()).groups?.diverged.flatMap(({ fenced }) => fenced) ?? [];
+  const rollBack = async (id: number): Promise<void> => {
+    await hosts[id - 1]?.shutdown();
+    await load.progress();
+    hosts[id - 1] = await start(id, 0n);
+  };
+  const [toFirst = '', toOthers = ''] = commandsOf(DIVERGENCE_PAGE, 3, 'Rolling back hosts of groups');
+  await until(async () => (await fencedIds()).join() === '3');
+  await rollBack(1);
+  await load.progress();
+  await run(toFirst);
+  await until(async () => (await fencedIds()).join() === '2');
+  await rollBack(2);
+  await run(toOthers);
+  await load.progress();
+  const accounts = await load.end();
+  await until(async () => (await fencedIds()).length === 0);
+  for (const host of hosts) {
+    assert.deepEqual(await host.group('bank', 'north').queries.all(), accounts);
+  }
+});
+
+test('lists the queues with the longest backlog, and prints their names as text', async (t) => {
+  const { nodes, run } = await startService(t);
+  await Promise.all(['ada', 'bob\u001b[2J', 'bob\u001b[2J'].map((name) => nodes[0].commands.audit(name)));
+  await until(() => nodes[0].metrics().app?.effects[0]?.failing === 3);
+  const [list = ''] = commandsOf('docs/guide/timers-and-effects.md', 3, 'A queue for each receiver');
+  const lines = (await run(list)).split('\n');
+  assert.deepEqual(lines.slice(0, 3), [
+    'The queues with the longest backlog',
+    '  report "bob\\u001b[2J": 0 pending, 2 failing, 0 dead',
+    '  report "ada": 0 pending, 1 failing, 0 dead',
+  ]);
+  assert.ok(lines.some((line) => line.startsWith('  effect  report, queue "ada", attempts: 1')));
+  assert.equal(JSON.parse(await run(`${list} --json`)).length, 3);
 });
 
 test('retries a dead letter, and discards another', async (t) => {

@@ -1,5 +1,5 @@
-/** The pending timers of an application, and its effects by stage. */
-import type { AppStatus } from 'zlayer-consensus/operations';
+/** The pending timers of an application, and its effects by stage and by queue. */
+import type { AppStatus, EffectQueueStatus, EffectStatus } from 'zlayer-consensus/operations';
 import { formatCount, formatDuration } from './format.ts';
 import { Prose } from './prose.tsx';
 import { overdueMs } from './summary.ts';
@@ -7,11 +7,12 @@ import { TableHead } from './table-head.tsx';
 
 interface TimersAndEffectsProps {
   readonly app: AppStatus;
+  readonly queues: readonly EffectQueueStatus[];
   /** The time of the status. */
   readonly nowMs: number;
 }
 
-export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
+export function TimersAndEffects({ app, queues, nowMs }: TimersAndEffectsProps) {
   const { pendingTimers, effects, failingTimer = null } = app;
   const lateMs = overdueMs(app, nowMs);
   return (
@@ -48,7 +49,7 @@ export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
           <Hint text="To see the timers, run `zlayer-consensus timers list`" />
         )}
       </section>
-      <Effects effects={effects} />
+      <Effects effects={effects} queues={queues} />
     </div>
   );
 }
@@ -70,8 +71,36 @@ function Hint({ text }: { readonly text: string }) {
   );
 }
 
-function Effects({ effects }: Pick<AppStatus, 'effects'>) {
+function Counts({ pending, failing, dead }: Omit<EffectStatus, 'name'>) {
   const cell = (count: number, level: string) => <td class={count === 0 ? 'quiet' : level}>{formatCount(count)}</td>;
+  return (
+    <>
+      {cell(pending, '')}
+      {cell(failing, 'risk')}
+      {cell(dead, 'bad')}
+    </>
+  );
+}
+
+function Queues({ queues }: Pick<TimersAndEffectsProps, 'queues'>) {
+  return (
+    <table class="effects queues">
+      <TableHead columns={['Longest queues', 'Pending', 'Failing', 'Dead']} />
+      {queues.map(({ effect, queue, ...counts }) => (
+        <tbody key={`${effect}/${queue}`}>
+          <tr>
+            <th scope="row">
+              <span class="quiet">{effect}</span> <bdi>{queue}</bdi>
+            </th>
+            <Counts {...counts} />
+          </tr>
+        </tbody>
+      ))}
+    </table>
+  );
+}
+
+function Effects({ effects, queues }: Pick<AppStatus, 'effects'> & Pick<TimersAndEffectsProps, 'queues'>) {
   return (
     <section aria-labelledby="effects">
       <h2 id="effects">Effects</h2>
@@ -84,14 +113,13 @@ function Effects({ effects }: Pick<AppStatus, 'effects'>) {
             <tbody key={effect.name}>
               <tr>
                 <th scope="row">{effect.name}</th>
-                {cell(effect.pending, '')}
-                {cell(effect.failing, 'risk')}
-                {cell(effect.dead, 'bad')}
+                <Counts {...effect} />
               </tr>
             </tbody>
           ))}
         </table>
       )}
+      {queues.length > 0 && <Queues queues={queues} />}
       {effects.some(({ failing }) => failing > 0) && (
         <Hint text="For the errors of failing effects, run `zlayer-consensus effects list`" />
       )}

@@ -30,10 +30,11 @@ export function operatorActions(select: (args: Arguments) => OperatorApi): Exten
       }
       return {};
     };
-  return new Map([
+  return new Map<string, Action>([
     ['listTimers', list('timers')],
     ['cancelTimer', change('timer', ({ timers }) => timers.cancel)],
     ['listEffects', list('effects')],
+    ['listEffectQueues', (args, options) => select(args).effects.queues(options)],
     ['discardEffect', change('pending effect', ({ effects }) => effects.discard)],
     ['listDeadLetters', list('deadLetters')],
     ['retryDeadLetter', change('dead letter', ({ deadLetters }) => deadLetters.retry)],

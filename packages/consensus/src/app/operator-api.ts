@@ -1,11 +1,16 @@
 /** The methods with which an operator inspects and repairs timers, effects and dead letters. */
 
+import { abortable } from '../base/abort.ts';
 import type { CallOptions } from '../base/deadline.ts';
+import type { EffectQueueStatus } from '../base/telemetry/metrics.ts';
 import { POSITIVE } from '../base/validation.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import type { ReadOptions } from '../node/methods/reader.ts';
+import { queueNameOf } from './effect-queues.ts';
+import type { QueueBacklogs } from './queue-backlogs.ts';
+import type { Registry } from './registry.ts';
+import type { Replica } from './replica.ts';
 import {
-  type AppStore,
   checkKey,
   type EffectRow,
   type EffectStage,
@@ -37,6 +42,8 @@ export interface PendingEffect {
   readonly key: string;
   readonly effect: string;
   readonly input: unknown;
+  /** The effect's queue, if it has `queueOf`. */
+  readonly queue?: string;
   /**
    * The number of recorded attempts. It counts the failed attempts, plus any attempts that were started after a
    * failover and have no outcome yet.
@@ -88,6 +95,11 @@ export interface OperatorApi {
     /** Lists the pending effects. Effects that await a retry come first. The remaining effects follow, oldest first. */
     list(options?: ListOptions): Promise<PendingEffect[]>;
     /**
+     * Lists the ten queues with the most pending effects and dead letters, the longest first. It reads all effects that
+     * have `queueOf`, while the node keeps serving, and `timeoutMs` does not limit that.
+     */
+    queues(options?: ReadOptions): Promise<readonly EffectQueueStatus[]>;
+    /**
      * Deletes a pending effect without calling `onResult` or `onDead`. An attempt that is running is not interrupted, and
      * its outcome is ignored. Resolves with `false` if no effect with this key is pending.
      */
@@ -103,7 +115,11 @@ export interface OperatorApi {
   };
 }
 
-export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppStore<unknown>): OperatorApi {
+export function operatorApi(
+  node: ConsensusNode<unknown, unknown>,
+  { store, registry }: Replica,
+  backlogs: QueueBacklogs,
+): OperatorApi {
   const change =
     (system: 'cancel' | 'retry' | 'discard' | 'discard-pending') => async (key: string, options?: CallOptions) => {
       checkKey('the key', key);
@@ -128,7 +144,14 @@ export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppSto
       },
       cancel: change('cancel'),
     },
-    effects: { list: list(['failing', 'pending'], pendingEffects), discard: change('discard-pending') },
+    effects: {
+      list: list(['failing', 'pending'], (tables, limit, after) => pendingEffects(registry, tables, limit, after)),
+      queues: async (options) => {
+        await node.read(() => undefined, options);
+        return await abortable(backlogs.count(), options?.signal);
+      },
+      discard: change('discard-pending'),
+    },
     deadLetters: { list: list(['dead'], deadLetters), retry: change('retry'), discard: change('discard') },
   };
 }
@@ -138,20 +161,26 @@ function pendingTimer(row: TimerRow): PendingTimer {
   return { key, command, input: unpack($packed), atMs, error, cursor: cursorOf('timers', row) };
 }
 
-function pendingEffects(tables: ReadTables, limit: number, after?: Position): PendingEffect[] {
+function pendingEffects({ effects }: Registry, tables: ReadTables, limit: number, after?: Position): PendingEffect[] {
   const isPastFailing = after?.list === 'pending';
   const failing = isPastFailing ? [] : firstEffects(tables, 'failing', limit, after);
   return [...failing, ...firstEffects(tables, 'pending', limit, isPastFailing ? after : undefined)]
     .slice(0, limit)
-    .map(({ key, effect, $packed, failures, unfinished, dueMs, error, cursor }) => ({
-      key,
-      effect,
-      input: unpack($packed),
-      attempts: failures + unfinished,
-      atMs: dueMs,
-      error,
-      cursor,
-    }));
+    .map((row) => {
+      const { key, effect, $packed, failures, unfinished, dueMs, error, cursor } = row;
+      const handler = effects.get(effect);
+      const queue = handler?.queueOf !== undefined && { queue: queueNameOf(handler, row) };
+      return {
+        key,
+        effect,
+        input: unpack($packed),
+        ...queue,
+        attempts: failures + unfinished,
+        atMs: dueMs,
+        error,
+        cursor,
+      };
+    });
 }
 
 function deadLetters(tables: ReadTables, limit: number, after?: Position): DeadLetter[] {

@@ -7,7 +7,7 @@
 export type { CommandOutcome, CommandUsage } from '../base/telemetry/command-tallies.ts';
 export type { HealthCode, HealthReason } from '../base/telemetry/health-reason.ts';
 export { HEALTH_CODES, HEALTH_WARNINGS } from '../base/telemetry/health-reason.ts';
-export type { AppStatus, EffectStatus, ReplicationStatus } from '../base/telemetry/metrics.ts';
+export type { AppStatus, EffectQueueStatus, EffectStatus, ReplicationStatus } from '../base/telemetry/metrics.ts';
 export type { ActivitySample } from '../cluster/activity.ts';
 export type { MemberHealth } from '../cluster/cluster-view.ts';
 export type { ProgressState } from '../core/leader/progress.ts';

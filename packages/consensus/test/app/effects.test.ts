@@ -3,6 +3,7 @@ import { describe, test } from 'node:test';
 import { type AppLimits, appBuilder, type EffectContext, type EffectOptions } from 'zlayer-consensus/app';
 import { handleOf } from 'zlayer-consensus/extension';
 import { startTestCluster } from 'zlayer-consensus-testing';
+import { Executor } from '../../src/app/executor.ts';
 import { eventsOf, failureOf, untyped } from './support.ts';
 
 const { command, effect, define } = appBuilder((): string[] => []);
@@ -166,12 +167,48 @@ describe('an effect', () => {
     assert.equal(await cluster.run(node.deadLetters.retry(key)), true);
     const again = await attempt(4);
     assert.deepEqual([again.key, again.attempt], [key, 1]);
-    // A result that is not plain data would fail in every attempt.
-    again.resolve(() => undefined);
+    again.reject(new Error('refused'));
+    for (const number of [5, 6]) {
+      (await attempt(number)).reject(new Error('refused again'));
+    }
     await cluster.until(() => cluster.state(1).length === 2);
-    assert.match(cluster.state(1).join(), /^a: refused,a: the effect succeeded, but its result cannot be recorded/);
+    assert.deepEqual(cluster.state(1), ['a: refused', 'a: refused again']);
     assert.equal(await cluster.run(node.deadLetters.discard(key)), true);
     assert.equal(await cluster.run(node.deadLetters.retry(key)), false);
+  });
+
+  for (const [name, result] of Object.entries({
+    'a Response': () => new Response('paid'),
+    'an object with a URL': () => ({ receipt: new URL('http://bank.test/1') }),
+    'too large': () => new Uint8Array(9 * 2 ** 20),
+    'an object whose getter throws': () => ({
+      get id() {
+        throw new Error('the connection is closed');
+      },
+    }),
+  })) {
+    test(`whose result is ${name} has succeeded: onResult runs without the result, and the node warns`, async () => {
+      const { cluster, node, attempts, send, attempt } = await start(outbox());
+      const events = eventsOf(node, 'effect-result-dropped');
+      const key = await send('a');
+      (await attempt(1)).resolve(result());
+      await cluster.advance(5000);
+      assert.deepEqual([await cluster.agreedState(), attempts.length], [['a: undefined'], 1]);
+      assert.deepEqual([events.map((event) => event.key), await cluster.run(node.deadLetters.list())], [[key], []]);
+    });
+  }
+
+  test('whose onResult the leader refuses becomes a dead letter, without onDead', async (t) => {
+    const { cluster, node, send, attempt } = await start(outbox(), 1);
+    await send('a');
+    t.mock.method(Executor.prototype, 'validate', (request: unknown) =>
+      assert.notEqual(Object(request).command, 'sent'),
+    );
+    (await attempt(1)).resolve(1);
+    await cluster.advance(5000);
+    const [letter] = await cluster.run(node.deadLetters.list());
+    assert.match(letter?.error ?? '', /^the effect succeeded, but that cannot be recorded/);
+    assert.deepEqual(cluster.state(1), []);
   });
 
   test('that returns a Response with a status of 400 or more has failed', async () => {

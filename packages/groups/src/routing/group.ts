@@ -110,6 +110,7 @@ export class GroupHandle implements GroupReader<unknown> {
   get effects(): OperatorApi['effects'] {
     return {
       list: (options) => this.#operate(options, (api, limited) => api.effects.list(limited)),
+      queues: (options) => this.#operate(options, (api, limited) => api.effects.queues(limited)),
       discard: (key, options) => this.#operate(options, (api, limited) => api.effects.discard(key, limited)),
     };
   }

@@ -69,6 +69,10 @@ export type NodeEvent =
       readonly isDead: boolean;
       readonly error: unknown;
     }
+  /** An effect has succeeded, but its result is too large or not plain data. `onResult` receives `undefined` instead. */
+  | { readonly type: 'effect-result-dropped'; readonly effect: string; readonly key: string; readonly error: unknown }
+  /** The `queueOf` of an effect has thrown, or returned neither a string nor a number. Emitted once for each effect. */
+  | { readonly type: 'effect-queue-invalid'; readonly effect: string; readonly error: unknown }
   /** Effects with this name are pending, but this leader's release does not define the effect. */
   | { readonly type: 'effect-unhandled'; readonly effect: string }
   /** This leader could not fire a timer that is due, and will try again. */

@@ -47,6 +47,14 @@ export interface EffectStatus {
   readonly dead: number;
 }
 
+/** The number of effects in one queue of an effect that has `queueOf`, by stage. */
+export interface EffectQueueStatus extends Omit<EffectStatus, 'name'> {
+  /** The name of the effect. */
+  readonly effect: string;
+  /** The first 200 characters of what `queueOf` has returned, or `(none)` if it has failed. */
+  readonly queue: string;
+}
+
 /** The status of a node at one moment: openraft's `RaftMetrics`, with additional fields. */
 export interface RaftMetrics {
   /** The reason why the node stopped, or `null` while it runs. */
