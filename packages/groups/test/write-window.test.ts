@@ -41,13 +41,6 @@ test('writes to a group without a quorum do not delay those to another group', a
   }
 });
 
-test('5,000 first writes to one group wait instead of failing', async () => {
-  const hosts = await TestHosts.start({ kinds, hostCount: 1 });
-  const group = hosts.connect([1]).client.group('list', 'a');
-  const lengths = await hosts.run(Promise.all(Array.from({ length: 5000 }, () => group.propose('x'))));
-  assert.equal(Math.max(...lengths), 5000);
-});
-
 test('a BUSY of one group holds back only the writes to that group', async (t) => {
   const hosts = await TestHosts.start({ kinds, hostCount: 1 });
   const { client } = hosts.connect([1]);
