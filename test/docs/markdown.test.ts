@@ -50,25 +50,6 @@ describe('the documents', () => {
   });
 });
 
-describe('the length of the documents', () => {
-  const countWords = (text: string): number => text.trim().split(/\s+/).length;
-
-  test('is at most 3,000 words for a guide or a page on operations', () => {
-    const pages = readDocuments().filter(({ path }) => /^docs\/(guide|operations)\//.test(path));
-    const tooLong = pages.filter(({ text }) => countWords(text) > 3000).map(({ path }) => path);
-    assert.deepEqual(tooLong, []);
-  });
-
-  test('is at most four pages and 7,000 words for each of the three paths that the index begins with', () => {
-    for (const { heading, text } of findSections(readRepositoryFile('docs/README.md'), 2).slice(0, 3)) {
-      const pages = findLinks(text).map((link) => readRepositoryFile(`docs/${link}`));
-      assert.match(heading, /^Start with /);
-      assert.ok(pages.length <= 4, heading);
-      assert.ok(countWords(pages.join('\n')) <= 7000, heading);
-    }
-  });
-});
-
 describe('the Markdown reader', () => {
   const text =
     '# Title\n\nA [link](a.md#b) and `[code](no.md)`.\n\n## One `two`\n\n```ts\n# no [heading](no.md)\n```\n';

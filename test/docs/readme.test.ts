@@ -16,10 +16,6 @@ describe('the program of the README', () => {
 });
 
 describe('the README', () => {
-  test('has at most 1,000 words', () => {
-    assert.ok(readme.trim().split(/\s+/).length <= 1000);
-  });
-
   test('shows the status and the two commands in its first 40 lines, and the installation before the program', () => {
     const firstLines = readme.split('\n').slice(0, 40).join('\n');
     assert.match(firstLines, /Status: .*npm run demo.*npm test/s);

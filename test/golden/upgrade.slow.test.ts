@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
+import { IS_EXHAUSTIVE } from '../support/exhaustive.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { PRODUCTS, productNamed, productsOf, type Running, singleNode } from './products.ts';
 import { recordData } from './record-data.ts';
@@ -50,9 +51,11 @@ async function checkTraffic(t: TestContext, root: string, name: string): Promise
 }
 
 for (const release of RELEASES) {
+  // A killed node has both a snapshot and a log to replay. The oldest and the newest release cover the other ways.
+  const isOpenedInEachWay = IS_EXHAUSTIVE || release === RELEASES[0] || release === NEWEST_RELEASE;
   describe(`release ${basename(release)}`, { concurrency: 4 }, () => {
     for (const name of archivesIn(release, 'data')) {
-      for (const source of ['stopped', 'killed', 'restored']) {
+      for (const source of isOpenedInEachWay ? ['stopped', 'killed', 'restored'] : ['killed']) {
         test(`${name}: a ${source} node has its data, and stores more`, (t) =>
           checkData(unpack(t, release, `${name}.data`), name, source));
       }

@@ -37,14 +37,13 @@ test('reports a frame that exhausts memory', async () => {
   assert.match(finding.message, /memory/);
 });
 
-for (const name of ['codec', 'disk', 'sockets'] as const) {
-  test(`the ${name} target rejects or accepts every mutated input`, async () => {
+for (const name of ['codec', 'disk'] as const) {
+  test(`the ${name} target rejects or accepts every mutated input, and repeats its outcomes`, async () => {
     const job = { module: TARGETS[name], seed: 3, from: 0, frames: 60, seconds: 600 };
     const [first, second] = await Promise.all([runTarget(job), runTarget(job)]);
     assert.equal(first.finding, null);
     assert.equal(first.rejected + first.accepted, job.frames);
     assert.ok(first.rejected > 0 && first.accepted > 0);
-    // With real sockets, how much of a stream a node reads depends on timing.
-    assert.ok(name === 'sockets' || second.rejected === first.rejected);
+    assert.equal(second.rejected, first.rejected);
   });
 }

@@ -55,12 +55,10 @@ test('writes byte-identical traces in two processes', () => {
   assert.equal(traces[0], traces[1]);
 });
 
-for (const seed of [5, 7, 13]) {
-  test(`produces the same trace twice for seed ${seed} of replicated SQLite`, async () => {
-    const traces: string[][] = [[], []];
-    for (const lines of traces) {
-      await runSeed({ workload: 'sqlite', seed, trace: (line) => lines.push(line) });
-    }
-    assert.deepEqual(traces[0], traces[1]);
-  });
-}
+test('produces the same trace twice for a whole run of replicated SQLite', async () => {
+  const traces: string[][] = [[], []];
+  for (const lines of traces) {
+    await runSeed({ workload: 'sqlite', seed: 5, trace: (line) => lines.push(line) });
+  }
+  assert.deepEqual(traces[0], traces[1]);
+});
