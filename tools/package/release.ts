@@ -26,7 +26,7 @@ await runCommand(async (argv) => {
   for (const [program, ...args] of [
     [process.execPath, 'tools/test.ts', '--test-timeout=3600000', 'test/compat/rehearsal.ts'],
     [process.execPath, 'tools/test.ts', '--test-timeout=3600000', 'test/compat/upgrade.ts'],
-    ['bash', '.ci/run', 'sqlite-versions'],
+    ['bash', '.ci/run', 'versions'],
   ] as const) {
     if (spawnSync(program, args, { cwd: ROOT, stdio: 'inherit' }).status !== 0) {
       console.error(`the rehearsal failed; do not publish the tarballs in ${RELEASE_FOLDER}`);
