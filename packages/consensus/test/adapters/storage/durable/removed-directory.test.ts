@@ -3,13 +3,11 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
-import { until } from '../../../../../../test/support/until.ts';
 import { diskStateMachine } from '../../../../../coordination/src/store.ts';
-import { checkDirectoryFormat } from '../../../../src/adapters/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../../src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../../src/adapters/system/system-file-system.ts';
-import { PROTOCOL_MAX } from '../../../../src/base/ports/network.ts';
 import { startNode } from '../../../../src/index.ts';
 import { snapshotMeta } from '../../../support/core-kit.ts';
 import { temporaryDirectory } from './run-log-process.ts';
@@ -25,7 +23,24 @@ const CHANGES = {
   'its state directory is removed': 'rm -r state',
 };
 
+/**
+ * Runs a shell command while no file operation is under way. A node writes its format version and a spare segment in the
+ * background. Beside those, `rm -r` and `cp` could fail, or the node could stop with the error of that write.
+ */
+async function runWhileIdle(command: string, cwd: string): Promise<void> {
+  while (process.getActiveResourcesInfo().some((type) => /^(FSReq|CloseReq|FileHandleCloseReq)/.test(type))) {
+    await setImmediate();
+  }
+  execFileSync('sh', ['-c', command], { cwd });
+}
+
+/** A node saves checksums at intervals, and that write too could notice the change first. */
+function omitChecksums(t: TestContext): void {
+  t.mock.method(FileSnapshotStore.prototype, 'saveChecksum', async () => undefined);
+}
+
 async function start(t: TestContext, root: string) {
+  omitChecksums(t);
   const [address = ''] = await freeAddresses(1);
   const stateMachine = diskStateMachine({ directory: `${root}/state` });
   // The check must not depend on the check for free space.
@@ -45,9 +60,7 @@ for (const [name, command] of Object.entries(CHANGES)) {
     const node = await start(t, root);
     const put = { type: 'put', key: Buffer.from('a'), value: Buffer.from('1') } as const;
     await node.propose(put);
-    // The node writes its format version in the background. That write would fail first, with another message.
-    await until(async () => (await checkDirectoryFormat(`${root}/data`)) === PROTOCOL_MAX);
-    execFileSync('sh', ['-c', command], { cwd: root });
+    await runWhileIdle(command, root);
     await once(node.signal, 'abort');
     await assert.rejects(node.propose(put), { code: 'FATAL', message: /was removed or replaced while in use/ });
     await node.shutdown();
@@ -58,6 +71,7 @@ for (const command of ['rm -r data/snapshots', 'rm data/snapshots/*']) {
   test(`a node with an in-memory state stops after ${command}`, { timeout: 30_000 }, async (t) => {
     const root = temporaryDirectory(t);
     const [address = ''] = await freeAddresses(1);
+    omitChecksums(t);
     const options = { id: 1, address, peers: [address], directory: `${root}/data`, logger };
     const node = await startNode({ ...options, initialState: () => null, apply: () => 0 });
     t.after(async () => {
@@ -66,7 +80,7 @@ for (const command of ['rm -r data/snapshots', 'rm data/snapshots/*']) {
     });
     await node.propose(null);
     await node.raft.trigger().snapshot();
-    execFileSync('sh', ['-c', command], { cwd: root });
+    await runWhileIdle(command, root);
     await once(node.signal, 'abort');
     await assert.rejects(node.propose(null), {
       code: 'FATAL',
