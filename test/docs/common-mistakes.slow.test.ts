@@ -63,7 +63,9 @@ const PAIRS: readonly Pair[] = [
     outcomes: [2, 1],
     async observe(line, t) {
       // In development, a rehearsal refuses the wrong line.
-      t.mock.property(process, 'env', { ...process.env, NODE_ENV: 'production' });
+      const { env } = process;
+      t.after(() => Object.assign(process, { env }));
+      process.env = { ...env, NODE_ENV: 'production' };
       const add = line({ EMPTY_CART: { items: [] } });
       await call(t, add);
       return (await call(t, add)).value;
