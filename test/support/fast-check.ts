@@ -5,4 +5,4 @@ import { TEST_SEED } from './random.ts';
 configureGlobal({ seed: TEST_SEED });
 
 // biome-ignore lint/performance/noBarrelFile: importing it from here ensures that the seed is set.
-export { default as fc } from 'fast-check';
+export * as fc from 'fast-check';

@@ -20,8 +20,8 @@ describe('summary statistics', () => {
     assert.equal(percentile(Float64Array.of(0, 10, 20, 30, 40), 0.99), 39.6);
   });
 
-  test('returns a median within the range, with half of the values on each side', () => {
-    fc.assert(
+  test('returns a median within the range, with half of the values on each side', async () => {
+    await fc.assert(
       fc.property(values, (samples) => {
         const { median, min, max } = summarize(samples);
         assert.ok(min <= median && median <= max);

@@ -12,8 +12,8 @@ const options = fc.record({
 });
 
 describe('the fault schedule', () => {
-  test('is the same for the same seed, and differs for another seed', () => {
-    fc.assert(
+  test('is the same for the same seed, and differs for another seed', async () => {
+    await fc.assert(
       fc.property(options, (given) => {
         assert.deepEqual(makeSchedule(given), makeSchedule(given));
         const long = { ...given, seconds: 300 };
@@ -22,8 +22,8 @@ describe('the fault schedule', () => {
     );
   });
 
-  test('is sorted by time, stays within the duration, and lists every slot once per fault', () => {
-    fc.assert(
+  test('is sorted by time, stays within the duration, and lists every slot once per fault', async () => {
+    await fc.assert(
       fc.property(options, (given) => {
         let lastMs = 0;
         for (const { atMs, holdMs, nemesis, order, variant, strength } of makeSchedule(given)) {
@@ -54,8 +54,8 @@ describe('the fault schedule', () => {
     }
   });
 
-  test('never overlaps two faults of one nemesis', () => {
-    fc.assert(
+  test('never overlaps two faults of one nemesis', async () => {
+    await fc.assert(
       fc.property(options, (given) => {
         const ends = new Map<FaultName, number>();
         for (const { nemesis, atMs, holdMs } of makeSchedule(given)) {

@@ -18,8 +18,8 @@ import { formats } from './formats.ts';
 
 for (const format of formats) {
   describe(`encoding of ${format.name}`, () => {
-    test('round-trips every value', () => {
-      fc.assert(
+    test('round-trips every value', async () => {
+      await fc.assert(
         fc.property(format.values, (value) => {
           assert.deepStrictEqual(format.decode(format.encode(value)), value);
         }),
@@ -27,8 +27,8 @@ for (const format of formats) {
       );
     });
 
-    test('reads a value from the middle of a larger buffer', () => {
-      fc.assert(
+    test('reads a value from the middle of a larger buffer', async () => {
+      await fc.assert(
         fc.property(format.values, fc.nat(9), (value, before) => {
           const bytes = format.encode(value);
           const larger = Buffer.alloc(before + bytes.byteLength + 5, 0xee);
@@ -38,15 +38,15 @@ for (const format of formats) {
       );
     });
 
-    test('rejects every truncation, every flipped bit and every extra byte', () => {
-      fc.assert(
+    test('rejects every truncation, every flipped bit and every extra byte', async () => {
+      await fc.assert(
         fc.property(format.values, (value) => assertCorruptionIsRejected(format.encode(value), format)),
         { numRuns: 10 },
       );
     });
 
-    test('rejects lengths beyond the end even if the checksum is valid', () => {
-      fc.assert(
+    test('rejects lengths beyond the end even if the checksum is valid', async () => {
+      await fc.assert(
         fc.property(format.values, fc.constantFrom(0xffff_ffff, 0x7fff_ffff, 0x0100_0000), (value, length) => {
           const bytes = format.encode(value);
           for (let at = 6; at + 4 <= bytes.byteLength; at++) {
@@ -59,9 +59,9 @@ for (const format of formats) {
       );
     });
 
-    test('either rejects forged bytes with a valid checksum or re-encodes them identically', () => {
+    test('either rejects forged bytes with a valid checksum or re-encodes them identically', async () => {
       const corruptions = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
-      fc.assert(
+      await fc.assert(
         fc.property(format.values, corruptions, fc.nat(3), (value, changes, cut) => {
           const bytes = Uint8Array.from(format.encode(value));
           for (const [at, byte] of changes) {
@@ -73,8 +73,8 @@ for (const format of formats) {
       );
     });
 
-    test('throws only its typed error for random bytes', () => {
-      fc.assert(
+    test('throws only its typed error for random bytes', async () => {
+      await fc.assert(
         fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => assertRejected(bytes, format, toHex(bytes))),
         { numRuns: 100 },
       );

@@ -24,8 +24,8 @@ function node(addr: string, metadata: JsonValue | null = null): BasicNode {
 }
 
 describe('membership encoding', () => {
-  test('round-trips every membership', () => {
-    fc.assert(
+  test('round-trips every membership', async () => {
+    await fc.assert(
       fc.property(memberships, (membership) => {
         assert.deepStrictEqual(rejection.decode(encodeMembership(membership)), membership);
       }),
@@ -34,8 +34,8 @@ describe('membership encoding', () => {
     assert.deepStrictEqual(rejection.decode(encodeMembership(EMPTY_MEMBERSHIP)), EMPTY_MEMBERSHIP);
   });
 
-  test('is identical for equal memberships, regardless of insertion order', () => {
-    fc.assert(
+  test('is identical for equal memberships, regardless of insertion order', async () => {
+    await fc.assert(
       fc.property(memberships, (membership) => {
         const backwards: Membership = {
           configs: membership.configs.map((config) => config.toReversed()),
@@ -53,9 +53,9 @@ describe('membership encoding', () => {
     assert.deepStrictEqual(rejection.decode(encodeMembership(joint)), joint);
   });
 
-  test('either rejects corrupt bytes or re-encodes them identically', () => {
+  test('either rejects corrupt bytes or re-encodes them identically', async () => {
     const corruptions = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 3 });
-    fc.assert(
+    await fc.assert(
       fc.property(memberships, corruptions, fc.nat(3), (membership, changes, cut) => {
         const bytes = Uint8Array.from(encodeMembership(membership));
         for (const [at, byte] of changes) {

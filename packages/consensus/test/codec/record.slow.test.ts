@@ -41,8 +41,8 @@ function payloadEntry(size: number): Entry {
 }
 
 describe('a log record', () => {
-  test('round-trips every entry', () => {
-    fc.assert(
+  test('round-trips every entry', async () => {
+    await fc.assert(
       fc.property(entries, (entry) => {
         assert.deepStrictEqual(rejection.decode(encodeRecord(entry)), entry);
       }),
@@ -61,17 +61,17 @@ describe('a log record', () => {
     }
   });
 
-  test('is rejected for every truncation, every flipped bit and every extra byte', () => {
-    fc.assert(
+  test('is rejected for every truncation, every flipped bit and every extra byte', async () => {
+    await fc.assert(
       fc.property(entries, (entry) => assertCorruptionIsRejected(encodeRecord(entry), rejection)),
       { numRuns: 50 },
     );
     assertBitFlipsAreRejected(encodeRecord(payloadEntry(70_000)), rejection);
   });
 
-  test('with a forged checksum is either rejected or re-encoded identically', () => {
+  test('with a forged checksum is either rejected or re-encoded identically', async () => {
     const corruptions = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(entries, corruptions, (entry, changes) => {
         const bytes = Uint8Array.from(encodeRecord(entry));
         for (const [at, byte] of changes) {
@@ -140,8 +140,8 @@ describe('a log record', () => {
 describe('a batch of records', () => {
   const batches = fc.array(entries, { maxLength: 12 });
 
-  test('round-trips its entries, and requires the exact count', () => {
-    fc.assert(
+  test('round-trips its entries, and requires the exact count', async () => {
+    await fc.assert(
       fc.property(batches, (batch) => {
         const bytes = join(batch.map(encodeRecord));
         assert.deepStrictEqual(decodeEntries(bytes, batch.length), batch);
@@ -153,8 +153,8 @@ describe('a batch of records', () => {
     );
   });
 
-  test('is rejected for every truncation, every flipped bit and every extra byte', () => {
-    fc.assert(
+  test('is rejected for every truncation, every flipped bit and every extra byte', async () => {
+    await fc.assert(
       fc.property(fc.array(entries, { minLength: 1, maxLength: 4 }), (batch) =>
         assertCorruptionIsRejected(join(batch.map(encodeRecord)), {
           error: CorruptionError,

@@ -7,8 +7,8 @@ import { encodeForSession, putSessionHeader, unwrap, wrapPlain } from '../../src
 const requests = fc.uint8Array();
 
 describe('the encoding of requests in client sessions', () => {
-  test('round-trips a request with any leading bytes', () => {
-    fc.assert(
+  test('round-trips a request with any leading bytes', async () => {
+    await fc.assert(
       fc.property(requests, fc.nat(), fc.integer({ min: 1, max: 4096 }), (request, sessionId, unanswered) => {
         assert.deepEqual(unwrap(wrapPlain(request)), { type: 'plain', request });
         const number = sessionId + unanswered;
@@ -21,8 +21,8 @@ describe('the encoding of requests in client sessions', () => {
     );
   });
 
-  test('throws only SerializationError for random bytes', () => {
-    fc.assert(
+  test('throws only SerializationError for random bytes', async () => {
+    await fc.assert(
       fc.property(fc.nat(6), fc.uint8Array(), (type, bytes) => {
         try {
           unwrap(new Uint8Array([type, ...bytes]));

@@ -251,7 +251,7 @@ describe('the msgpack codec', () => {
     assert.deepStrictEqual(roundTrip({ b: 2 }), { b: 2 });
   });
 
-  test('throws only SerializationError for corrupt or random bytes', () => {
+  test('throws only SerializationError for corrupt or random bytes', async () => {
     const attempt = (bytes: Uint8Array): void => {
       let value: unknown;
       try {
@@ -271,7 +271,7 @@ describe('the msgpack codec', () => {
       attempt(bytes);
       attempt(bytes.subarray(0, at));
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ size: 'medium' }), (rest) => attempt(Uint8Array.of(1, ...rest))),
       { numRuns: 300 },
     );
@@ -286,8 +286,8 @@ describe('the msgpack codec', () => {
     }
   });
 
-  test('never overwrites bytes that it has returned', () => {
-    fc.assert(
+  test('never overwrites bytes that it has returned', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.string({ maxLength: 3000, size: 'max' }), { minLength: 1, maxLength: 30 }), (texts) => {
         const encoded = texts.map((text) => codec.encodeRequest(text));
         const before = encoded.map(toHex);

@@ -187,7 +187,7 @@ test('the size that a checksum reports includes binary data', async () => {
   assert.ok(sizeBytes >= 10_000, `${sizeBytes} bytes`);
 });
 
-test('an encoded value has the hash of the decoded one', () => {
+test('an encoded value has the hash of the decoded one', async () => {
   const codec = new ValueCodec('value');
   const check = (value: unknown): void => {
     const bytes = codec.encode(value);
@@ -206,7 +206,7 @@ test('an encoded value has the hash of the decoded one', () => {
     check([undefined, 'x'.repeat(length)]);
   }
   const kinds = { withDate: true, withTypedArray: true, withBigInt: true, withMap: true, withUnicodeString: true };
-  fc.assert(fc.property(fc.oneof(fc.jsonValue(), fc.anything(kinds)), check));
+  await fc.assert(fc.property(fc.oneof(fc.jsonValue(), fc.anything(kinds)), check));
 });
 
 test('bytes that cannot be decoded have a hash too', () => {

@@ -6,7 +6,7 @@ import { SharedTurn } from '../../src/replicas/shared-turn.ts';
 import { TimerWheel } from '../../src/replicas/timer-wheel.ts';
 
 describe('TimerWheel', () => {
-  test('fires each timer that is not cancelled once, never early and only slightly late, on one real timer', () => {
+  test('fires each timer that is not cancelled once, never early and only slightly late, on one real timer', async () => {
     const timers = fc.array(
       fc.record({ afterMs: fc.nat(40).map((n) => n / 4), delayMs: fc.nat(400), isCancelled: fc.boolean() }),
     );
@@ -31,7 +31,7 @@ describe('TimerWheel', () => {
       time.tick(1000);
       assert.deepEqual([pending, time.timerCount], [0, 0]);
     });
-    fc.assert(property);
+    await fc.assert(property);
   });
 
   test('waits again if the real timer fires early', () => {

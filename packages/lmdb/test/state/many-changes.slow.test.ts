@@ -88,7 +88,7 @@ describe('changes that are not on disk yet', () => {
     const steps = fc.array(fc.record({ keys: fc.array(fc.nat(300), { maxLength: 60 }), isRemoval: fc.boolean() }));
     let run = 0;
     await fc.assert(
-      fc.asyncProperty(steps, async (all) => {
+      fc.property(steps, async (all) => {
         run += 1;
         const name = `run ${run}`;
         const model = new Map<number, number>();

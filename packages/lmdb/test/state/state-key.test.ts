@@ -13,12 +13,12 @@ const key: fc.Arbitrary<StateKey> = fc.oneof(part, fc.array(part, { maxLength: 4
 const prefix = tablePrefix('a table');
 
 describe('row keys', () => {
-  test('round-trip through the encoding', () => {
-    fc.assert(fc.property(key, (value) => assert.deepEqual(keyOf(prefix, rowKey(prefix, value)), value)));
+  test('round-trip through the encoding', async () => {
+    await fc.assert(fc.property(key, (value) => assert.deepEqual(keyOf(prefix, rowKey(prefix, value)), value)));
   });
 
-  test('sort numbers first, then strings by code point, then lists by their parts', () => {
-    fc.assert(
+  test('sort numbers first, then strings by code point, then lists by their parts', async () => {
+    await fc.assert(
       fc.property(key, key, (a, b) => {
         const [first, second] = [rowKey(prefix, a), rowKey(prefix, b)];
         assert.equal(sign(first, second), compareKeys(a, b));
@@ -27,8 +27,8 @@ describe('row keys', () => {
     );
   });
 
-  test('match a prefix exactly when the string or list starts with it', () => {
-    fc.assert(
+  test('match a prefix exactly when the string or list starts with it', async () => {
+    await fc.assert(
       fc.property(key, fc.oneof(fc.string({ maxLength: 2 }), fc.array(part, { maxLength: 2 })), (value, start) => {
         const { from, to } = rowRange(prefix, { prefix: start });
         const bytes = rowKey(prefix, value);
@@ -37,9 +37,9 @@ describe('row keys', () => {
     );
   });
 
-  test('of different tables never overlap', () => {
+  test('of different tables never overlap', async () => {
     const name = fc.string({ unit: fc.constantFrom('\x00', 'a', '\xff', '\u0100'), minLength: 1, maxLength: 4 });
-    fc.assert(
+    await fc.assert(
       fc.property(name, name, key, (mine, other, value) => {
         const { from, to } = rowRange(tablePrefix(mine), {});
         const bytes = rowKey(tablePrefix(other), value);

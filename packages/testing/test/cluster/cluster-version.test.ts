@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { watchVersions } from '../../../consensus/test/support/previous-release.ts';
+import { watchVersions } from '../../../consensus/test/support/cluster-versions.ts';
 import { startTestCluster } from '../../src/index.ts';
 
 test('a test cluster applies its first request at the newest cluster version, as a new real cluster does', async (t) => {

@@ -77,9 +77,9 @@ describe('checkLinearizability', () => {
     assert.equal(result.violation.partition, 'key "easy"');
   });
 
-  test('never returns a wrong verdict because of a limit', () => {
+  test('never returns a wrong verdict because of a limit', async () => {
     const seen = { linearizable: 0, violation: 0, undecided: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(histories(stores), fc.nat(30), (operations, maxSteps) => {
         const { verdict } = checkLinearizability(operations, keyValueModel(), { maxSteps, maxExplanationSteps: 10 });
         seen[verdict] += 1;

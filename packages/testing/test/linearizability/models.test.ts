@@ -26,9 +26,9 @@ function follows<Input, Output, State>(
   model: Model<Input, Output, State>,
   { input, output, createObject }: HistoryShape<Input, Output>,
 ): void {
-  test(name, () => {
+  test(name, async () => {
     let rejected = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(input, output), { maxLength: 20 }), (calls) => {
         const respond = createObject();
         let state = model.initial();

@@ -55,9 +55,9 @@ function agrees<Input, Output, State>(
   model: Model<Input, Output, State>,
   shape: HistoryShape<Input, Output>,
 ): void {
-  test(`on ${name}`, () => {
+  test(`on ${name}`, async () => {
     const seen = { linearizable: 0, violation: 0, undecided: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(histories(shape), (operations) => {
         const result = checkLinearizability(operations, model);
         seen[result.verdict] += 1;

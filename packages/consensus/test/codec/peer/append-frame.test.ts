@@ -53,8 +53,8 @@ describe('the frame of an append', () => {
     assertRejected(spliced, { decode, error: ProtocolError }, 'another message');
   });
 
-  test('is rejected if a bit is flipped', () => {
-    fc.assert(
+  test('is rejected if a bit is flipped', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(6000), { maxLength: 5 }), (sizes) => {
         const message = appendOf(4, sizes);
         const bytes = frameOf(message);

@@ -146,9 +146,9 @@ describe('message encoding', () => {
     }
   });
 
-  test('either rejects a forged append header or re-encodes it identically', () => {
+  test('either rejects a forged append header or re-encodes it identically', async () => {
     const appends = messages.filter((message) => message.type === 'append-request' && message.entries.length > 0);
-    fc.assert(
+    await fc.assert(
       fc.property(appends, fc.nat(APPEND_HEADER_BYTES - 1), fc.nat(255), (message, at, byte) => {
         const bytes = Uint8Array.from(rejection.encode(message));
         bytes[at] = byte;

@@ -60,8 +60,8 @@ function readWhole(bytes: Uint8Array): Frame[] {
 }
 
 describe('frames', () => {
-  test('round-trip regardless of chunk boundaries', () => {
-    fc.assert(
+  test('round-trip regardless of chunk boundaries', async () => {
+    await fc.assert(
       fc.property(fc.array(frames, { maxLength: 6 }), fc.array(fc.nat(), { maxLength: 20 }), (sent, places) => {
         assert.deepStrictEqual(received(cut(streamOf(sent), places)), expected(sent));
       }),
@@ -105,9 +105,9 @@ describe('frames', () => {
     assert.equal(frame?.body.buffer, stream.buffer);
   });
 
-  test('are rejected for every flipped bit, unless the body is a message, which has its own checksums', () => {
+  test('are rejected for every flipped bit, unless the body is a message, which has its own checksums', async () => {
     const others = frames.filter(({ type }) => type !== 'message');
-    fc.assert(
+    await fc.assert(
       fc.property(others, (sent) => {
         assertBitFlipsAreRejected(streamOf([sent]), { decode: readWhole, error: ProtocolError });
       }),
@@ -214,10 +214,10 @@ test('reassembles a long frame from chunks of any size, without copying large ch
   assert.ok((allocatedBytes[0] ?? body.length) <= 2 * 1024 * 1024, `${allocatedBytes[0]} bytes were reserved`);
 });
 
-test('allows a chunk passed to onUnused to be overwritten without changing any frame that is still valid', () => {
+test('allows a chunk passed to onUnused to be overwritten without changing any frame that is still valid', async () => {
   const long: Sent = { type: 'message', id: 0, body: [new Uint8Array(3 * 1024 * 1024).fill(7)] };
   let copiedCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(frames, { maxLength: 4 }), fc.array(fc.nat(), { maxLength: 40 }), (some, places) => {
       const sent = places.length % 8 === 0 ? [...some, long, ...some] : some;
       const onUnused = (chunk: Uint8Array): void => {

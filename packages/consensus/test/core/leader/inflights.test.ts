@@ -44,12 +44,12 @@ describe('Inflights', () => {
     assert.deepEqual([inflights.oldest, inflights.bytes, inflights.count], [null, 0, 0]);
   });
 
-  test('matches a list model after any sequence of operations', () => {
+  test('matches a list model after any sequence of operations', async () => {
     const operation = fc.oneof(
       fc.record({ type: fc.constant('add' as const), step: fc.integer({ min: 1, max: 5 }), bytes: fc.nat(100) }),
       fc.record({ type: fc.constant('free' as const), back: fc.nat(10) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 60 }), (operations) => {
         const inflights = new Inflights(5, 200);
         let model: { lastIndex: number; bytes: number }[] = [];

@@ -104,8 +104,8 @@ function assertSame(log: LogIds, plain: PlainLog): void {
 }
 
 describe('LogIds', () => {
-  test('matches a list of terms after any sequence of operations', () => {
-    fc.assert(
+  test('matches a list of terms after any sequence of operations', async () => {
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 25 }), (operations) => {
         const plain = new PlainLog();
         let log = new LogIds({ purged: plain.purged, boundaries: [], last: plain.last });

@@ -228,8 +228,8 @@ const operation = fc.oneof(
 );
 
 describe('LogSizes against its model', () => {
-  test('matches a list of sizes after any sequence of operations', () => {
-    fc.assert(
+  test('matches a list of sizes after any sequence of operations', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 9 }), fc.array(operation, { maxLength: 40 }), (capacity, operations) => {
         const log = new LogSizes(0, { capacity });
         const plain = new PlainSizes(capacity);
@@ -260,8 +260,8 @@ describe('LogSizes against its model', () => {
     );
   });
 
-  test('stays correct while it grows', () => {
-    fc.assert(
+  test('stays correct while it grows', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(9), { minLength: 600, maxLength: 1200 }), (sizes) => {
         const log = sizesOf(3, sizes, 1000);
         const first = Math.max(4, 3 + sizes.length - 1000 + 1);

@@ -73,12 +73,12 @@ describe('MembershipState', () => {
     assert.deepEqual(uncommitted, [stored(4)]);
   });
 
-  test('matches a list model after any sequence of operations', () => {
+  test('matches a list model after any sequence of operations', async () => {
     const operation = fc.record({
       type: fc.constantFrom('append', 'append', 'truncate', 'commit', 'reset'),
       amount: fc.integer({ min: 1, max: 6 }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 30 }), (operations) => {
         const state = new MembershipState(stored(1), []);
         // The model: all memberships in log order, and the commit index.

@@ -88,8 +88,8 @@ function without(some: readonly number[], others: readonly number[]): number[] {
 }
 
 describe('membership changes', () => {
-  test('every single change has the result of the set model, and is rejected only if the model rejects it', () => {
-    fc.assert(
+  test('every single change has the result of the set model, and is rejected only if the model rejects it', async () => {
+    await fc.assert(
       fc.property(uniform, single, fc.boolean(), (current, change, retain) => {
         const plan = planChange(current, change, retain);
         const end = plan.ok ? plan.membership : null;
@@ -100,8 +100,8 @@ describe('membership changes', () => {
     );
   });
 
-  test('every quorum before a step intersects every quorum after it (§6)', () => {
-    fc.assert(
+  test('every quorum before a step intersects every quorum after it (§6)', async () => {
+    await fc.assert(
       fc.property(uniform, steps, (start, all) => {
         let current = start;
         for (const step of all) {
@@ -118,8 +118,8 @@ describe('membership changes', () => {
     );
   });
 
-  test('every intermediate membership is valid, and every voter stays a member until the joint config ends', () => {
-    fc.assert(
+  test('every intermediate membership is valid, and every voter stays a member until the joint config ends', async () => {
+    await fc.assert(
       fc.property(uniform, steps, (start, all) => {
         let current = start;
         for (const step of all) {
@@ -134,8 +134,8 @@ describe('membership changes', () => {
     );
   });
 
-  test("leaving a joint config removes only the old set's votes, and removes members only without retain", () => {
-    fc.assert(
+  test("leaving a joint config removes only the old set's votes, and removes members only without retain", async () => {
+    await fc.assert(
       fc.property(uniform, fc.oneof(single, batch), fc.boolean(), (start, change, retain) => {
         const joint = next(start, { change, retain, leave: false });
         fc.pre(isJoint(joint));
@@ -149,8 +149,8 @@ describe('membership changes', () => {
     );
   });
 
-  test('never modify their arguments', () => {
-    fc.assert(
+  test('never modify their arguments', async () => {
+    await fc.assert(
       fc.property(uniform, fc.oneof(single, batch), fc.boolean(), (current, change, retain) => {
         const before = fc.stringify({ current, change });
         next(current, { change, retain, leave: false });

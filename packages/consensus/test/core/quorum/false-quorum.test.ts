@@ -79,8 +79,8 @@ describe('no commit on a false quorum', () => {
     assert.equal(commitOf([1]), 3);
   });
 
-  test('matches the definition of the commit index after every step of any history', () => {
-    fc.assert(
+  test('matches the definition of the commit index after every step of any history', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const acked = new Map<number, number>();
         const valueFor = (id: number): number => acked.get(id) ?? 0;

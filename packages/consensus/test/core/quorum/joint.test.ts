@@ -69,8 +69,8 @@ describe('quorumValue', () => {
     );
   });
 
-  test('matches the naive implementation', () => {
-    fc.assert(
+  test('matches the naive implementation', async () => {
+    await fc.assert(
       fc.property(configs, values, (sets, valueById) => {
         const valueFor = (id: number): number => valueById[id] ?? 0;
         assert.equal(quorumValue(sets, valueFor), naiveQuorumValue(sets, valueFor));
@@ -78,8 +78,8 @@ describe('quorumValue', () => {
     );
   });
 
-  test('is the highest value that a quorum has reached', () => {
-    fc.assert(
+  test('is the highest value that a quorum has reached', async () => {
+    await fc.assert(
       fc.property(configs, values, (sets, valueById) => {
         fc.pre(sets.flat().length > 0);
         const valueFor = (id: number): number => valueById[id] ?? 0;
@@ -124,16 +124,16 @@ describe('quorumVote', () => {
     assert.equal(quorumVote(joint, grants(3, 1, 2, 4)), 'won');
   });
 
-  test('matches the naive implementation', () => {
-    fc.assert(
+  test('matches the naive implementation', async () => {
+    await fc.assert(
       fc.property(configs, votes, (sets, given) => {
         assert.equal(quorumVote(sets, given), naiveQuorumVote(sets, given));
       }),
     );
   });
 
-  test('never changes a won or lost result when more votes arrive', () => {
-    fc.assert(
+  test('never changes a won or lost result when more votes arrive', async () => {
+    await fc.assert(
       fc.property(configs, votes, votes, (sets, first, more) => {
         const before = quorumVote(sets, first);
         fc.pre(before !== 'pending');
@@ -163,16 +163,16 @@ describe('isQuorum', () => {
     assert.equal(holdsQuorum(joint, [1, 2, 3, 4, 7, 8]), true);
   });
 
-  test('matches the naive implementation', () => {
-    fc.assert(
+  test('matches the naive implementation', async () => {
+    await fc.assert(
       fc.property(configs, fc.uniqueArray(nodeId), (sets, nodes) => {
         assert.equal(holdsQuorum(sets, nodes), naiveIsQuorum(sets, new Set(nodes)));
       }),
     );
   });
 
-  test('any two quorums of one config have a voter in common', () => {
-    fc.assert(
+  test('any two quorums of one config have a voter in common', async () => {
+    await fc.assert(
       fc.property(configs, fc.uniqueArray(nodeId), (sets, nodes) => {
         const others = sets.flat().filter((id) => !nodes.includes(id));
         assert.equal(holdsQuorum(sets, nodes) && holdsQuorum(sets, others), false);

@@ -39,8 +39,8 @@ describe('majorityValue', () => {
     assert.equal(valueOfAll([1, 2, 3], [100, 101, 103]), 101);
   });
 
-  test('equals the highest value that any majority has reached', () => {
-    fc.assert(
+  test('equals the highest value that any majority has reached', async () => {
+    await fc.assert(
       fc.property(voterSet, fc.array(fc.nat(5), { minLength: 13, maxLength: 13 }), (voters, values) => {
         const valueFor = (id: number): number => values[id] ?? 0;
         assert.equal(majorityValue(voters, valueFor), naiveMajorityValue(voters, valueFor));
@@ -73,8 +73,8 @@ describe('majorityVote', () => {
     assert.equal(voteOf([2, 4, 7], 'nn-'), 'lost');
   });
 
-  test('is won if some majority has granted, and lost if every majority includes a denial', () => {
-    fc.assert(
+  test('is won if some majority has granted, and lost if every majority includes a denial', async () => {
+    await fc.assert(
       fc.property(voterSet, someVotes, (voters, votes) => {
         assert.equal(majorityVote(voters, votes), naiveMajorityVote(voters, votes));
       }),
@@ -83,8 +83,8 @@ describe('majorityVote', () => {
 });
 
 describe('isMajority', () => {
-  test('is true for exactly the sets that contain a majority', () => {
-    fc.assert(
+  test('is true for exactly the sets that contain a majority', async () => {
+    await fc.assert(
       fc.property(voterSet, someNodes, (voters, nodes) => {
         const granted = new Set(nodes);
         const expected = voters.length === 0 || naiveIsQuorum([voters], granted);
@@ -96,8 +96,8 @@ describe('isMajority', () => {
     );
   });
 
-  test('agrees with majorityValue and majorityVote', () => {
-    fc.assert(
+  test('agrees with majorityValue and majorityVote', async () => {
+    await fc.assert(
       fc.property(voterSet, someNodes, (voters, nodes) => {
         const has = (id: number): boolean => nodes.includes(id);
         const votes = new Map(nodes.map((id) => [id, true]));

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { fc } from '../../../../../test/support/fast-check.ts';
 import { SerialMap } from '../../../src/engine/calls/serial-map.ts';
 
-test('behaves like a Map, also for keys that share a slot and while it grows', () => {
+test('behaves like a Map, also for keys that share a slot and while it grows', async () => {
   const keys = fc.tuple(fc.nat(20), fc.constantFrom(0, 2048, 4096, 2 ** 40)).map(([low, high]) => low + high);
   const property = fc.property(fc.array(fc.tuple(keys, fc.boolean()), { minLength: 80 }), (steps) => {
     const [map, model] = [new SerialMap<object>(), new Map<number, object>()];
@@ -21,5 +21,5 @@ test('behaves like a Map, also for keys that share a slot and while it grows', (
       );
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -195,7 +195,7 @@ describe('positions', () => {
 test('finds the same term boundaries by binary search as by a full scan', async () => {
   const runs = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 20 })), { maxLength: 8 });
   await fc.assert(
-    fc.asyncProperty(runs, fc.integer({ min: 0, max: 5 }), async (steps, purgedIndex) => {
+    fc.property(runs, fc.integer({ min: 0, max: 5 }), async (steps, purgedIndex) => {
       let term = 1;
       const terms = steps.flatMap(([rise, length]) => {
         term += rise;

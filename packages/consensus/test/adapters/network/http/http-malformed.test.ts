@@ -110,7 +110,7 @@ describe('malformed requests', () => {
   test('that are not HTTP are rejected by the server and do not reach the node', async (t) => {
     const { addr, expectUntouched } = await start(t);
     await fc.assert(
-      fc.asyncProperty(fc.uint8Array({ minLength: 4, maxLength: 100 }), async (bytes) => {
+      fc.property(fc.uint8Array({ minLength: 4, maxLength: 100 }), async (bytes) => {
         const response = await sendBytes(addr, Buffer.concat([bytes, Buffer.from('\r\n\r\n\r\n\r\n')]));
         assert.match(response, /^HTTP\/1\.1 400 /);
       }),
@@ -156,7 +156,7 @@ describe('malformed streams', () => {
       fc.constant(Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [GOOD_FRAME] }))),
     );
     await fc.assert(
-      fc.asyncProperty(bytes, async (sent) => {
+      fc.property(bytes, async (sent) => {
         const socket = await openStream(addr);
         const closed = framesUntilClosed(socket);
         // A corrupt frame length could leave the reader waiting for more data.

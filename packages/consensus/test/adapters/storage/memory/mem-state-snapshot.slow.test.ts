@@ -58,7 +58,7 @@ describe('a snapshot of MemStateMachine', () => {
 
   test('round-trips any plain data', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.tuple(data, data), { maxLength: 20 }), async (pairs) => {
+      fc.property(fc.array(fc.tuple(data, data), { maxLength: 20 }), async (pairs) => {
         for (const state of [new Map(pairs), new Set(pairs), { pairs }, pairs]) {
           const options = { initialState: () => state, apply: () => null };
           const { snapshot, chunks } = await take(await open<unknown>(options));

@@ -108,13 +108,10 @@ const SHAPES: readonly Shape[] = [
 describe('a snapshot of MemStateMachine is unaffected by concurrent applies', () => {
   for (const { name, ...options } of SHAPES) {
     test(`for ${name}`, async () => {
-      await fc.assert(
-        fc.asyncProperty(fc.nat({ max: 90 }), changes, fc.integer({ min: 1, max: 30 }), checkView(options)),
-        {
-          numRuns: 15,
-          seed: 1,
-        },
-      );
+      await fc.assert(fc.property(fc.nat({ max: 90 }), changes, fc.integer({ min: 1, max: 30 }), checkView(options)), {
+        numRuns: 15,
+        seed: 1,
+      });
     });
   }
 });
