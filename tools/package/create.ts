@@ -6,9 +6,16 @@ import { NPM_ELSEWHERE } from '../shared/npm-elsewhere.ts';
 import { npm, packWorkspaces } from './tarballs.ts';
 import { LIBRARY, ROOT, readManifest, tarballName, type Workspace, withRequiredPackages } from './workspaces.ts';
 
+const STARTER_PACKAGES = [LIBRARY, 'zlayer-consensus-cli', 'zlayer-consensus-testing'];
+/** The files of a later example replace those of an earlier one. */
 const TEMPLATES = {
-  starter: { packages: [LIBRARY, 'zlayer-consensus-cli', 'zlayer-consensus-testing'], members: 'three nodes' },
-  chat: { packages: [LIBRARY, 'zlayer-consensus-cli', 'zlayer-groups'], members: 'five hosts' },
+  starter: { examples: ['starter'], packages: STARTER_PACKAGES, members: 'three nodes' },
+  ledger: {
+    examples: ['starter', 'ledger'],
+    packages: [...STARTER_PACKAGES, 'zlayer-consensus-lmdb'],
+    members: 'three nodes',
+  },
+  chat: { examples: ['chat'], packages: [LIBRARY, 'zlayer-consensus-cli', 'zlayer-groups'], members: 'five hosts' },
 };
 const DEV_SCRIPT = 'node --watch --watch-preserve-output dev.ts dev';
 const TARBALL_FOLDER = 'vendor';
@@ -28,13 +35,17 @@ const COMPILER_OPTIONS = {
 await runCommand(async (argv) => {
   const command = createCommand('create', 'Creates a project with three nodes, and installs its dependencies.')
     .argument('<folder>', 'a new or empty folder')
+    .option('--tables', 'create a ledger in declared tables, which are on disk and may be larger than memory')
     .option('--groups', 'create a chat on five hosts instead, with a Raft group for each room')
     .addOption(repeatable('--with <package>', 'also install this package of ours', String).default([], 'none'))
     .option('--tarballs <folder>', 'use the tarballs of an earlier npm run pack')
     .parse(argv, { from: 'user' });
-  const options = command.opts<{ groups?: true; with: string[]; tarballs?: string }>();
-  const template = options.groups ? 'chat' : 'starter';
-  const { packages, members } = TEMPLATES[template];
+  const options = command.opts<{ tables?: true; groups?: true; with: string[]; tarballs?: string }>();
+  if (options.tables && options.groups) {
+    throw new UsageError('declared tables cannot run in groups: pass either --tables or --groups');
+  }
+  const onThreeNodes = options.tables ? TEMPLATES.ledger : TEMPLATES.starter;
+  const { examples, packages, members } = options.groups ? TEMPLATES.chat : onThreeNodes;
   // npm runs scripts in the repository root, and passes the directory of the user's shell.
   const fromShell = (path = ''): string => resolve(process.env['INIT_CWD'] ?? '', path);
   const folder = fromShell(command.args[0]);
@@ -47,11 +58,14 @@ await runCommand(async (argv) => {
   } else {
     copyTarballs(workspaces, fromShell(options.tarballs), join(folder, TARBALL_FOLDER));
   }
-  cpSync(join(ROOT, 'examples', template), folder, { recursive: true });
-  if (template === 'starter') {
+  for (const example of examples) {
+    cpSync(join(ROOT, 'examples', example), folder, { recursive: true });
+  }
+  if (!options.groups) {
+    cpSync(join(ROOT, 'examples/starter/environment.ts'), join(folder, 'environment.ts'));
     cpSync(join(folder, 'app.ts'), join(folder, 'deployed-app.ts'));
   }
-  writeProject(folder, workspaces, template === 'starter' ? { dev: DEV_SCRIPT } : {});
+  writeProject(folder, workspaces, options.groups ? {} : { dev: DEV_SCRIPT });
   npm(['install', '--ignore-scripts'], folder, NPM_ELSEWHERE);
   console.log(`\nCreated ${folder}. With Node.js 26.1 or newer, run "npm start" there to start ${members}.`);
   return EXIT_CODES.ok;
