@@ -58,7 +58,8 @@ export function stateOf({ health, isReachable, details, ...member }: MemberStatu
     ['recovering', member.isRecovering],
     ['installing', member.isReceivingSnapshot],
     ['lagging', health === 'lagging' || codes.includes('CATCHING_UP')],
-    ['warning', codes.length > 0],
+    // The fill of an index only reports its progress.
+    ['warning', codes.some((code) => code !== 'INDEX_FILLING')],
   ];
   const name = conditions.find(([, applies]) => applies)?.[0] ?? 'healthy';
   return { name, ...STATES[name] };

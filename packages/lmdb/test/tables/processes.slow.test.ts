@@ -13,7 +13,7 @@ import type { UsersNodeCalls, UsersNodeOptions } from './users-node.ts';
 
 type Release = UsersNodeOptions['release'];
 
-const USER_COUNT = 6000;
+const USER_COUNT = 12_000;
 const VOTERS = [1, 2, 3];
 
 class Deployment {
@@ -113,12 +113,14 @@ test('an index has every row on every node after upgrades, rollbacks, a join, re
   await deployment.deploy([3], 'second');
   await deployment.deploy([3, 1], 'first');
   await deployment.deploy(VOTERS, 'second');
-  await deployment.untilReason(/the row (-1|5999) cannot be indexed: users.by.mail/);
+  await deployment.untilReason(/the row (-1|11999) cannot be indexed: users.by.mail/);
   await deployment.deploy(VOTERS, 'first');
   await commands.remove(-1);
   const early = await deployment.backUp('early');
 
   await deployment.deploy(VOTERS, 'second');
+  const leader = await deployment.untilReason(/users.by.mail is being filled \(\d+%/);
+  await deployment.deploy([leader], 'second');
   await until(async () => (await deployment.call(2, 'status')).version === 2);
   const mistaken = await deployment.launch(4, 'mistaken');
   await mistaken.whenPrinted(/this release declares an index of 'users' on \(age, mail\)/);
