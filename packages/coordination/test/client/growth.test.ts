@@ -1,7 +1,6 @@
 /** What a store must not accumulate, and what stays possible when its disks are full. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { handleOf } from 'zlayer-consensus/extension';
 import { sleep } from 'zlayer-consensus/toolkit';
 import type { Transaction } from '../../src/client/items.ts';
 import { checkClientRequest } from '../../src/core/check-request.ts';
@@ -64,17 +63,7 @@ test('a key stays if it joins a hidden lease while the leader revokes that lease
   assert.deepEqual(state.leases(), []);
 });
 
-test('a hidden lease is revoked early only once every node obeys ifUnused', async (t) => {
-  const cluster = await Cluster.start(t, { hasOneClock: true });
-  const { keys, node, state } = await cluster.leader();
-  const { mock } = t.mock.getter(handleOf(node).clusterVersion, 'active', () => 6);
-  await keys.put('a', '', { ttlMs: MONTH_MS });
-  await keys.delete('a');
-  await sleep(cluster.ports.timers, 2000);
-  assert.equal(state.leases().length, 1);
-  mock.restore();
-  await sleep(cluster.ports.timers, 2000);
-  assert.deepEqual(state.leases(), []);
+test('a client cannot revoke a lease with ifUnused', () => {
   assert.throws(() => checkClientRequest({ type: 'revoke', lease: 1n, ifUnused: true }), { code: 'MALFORMED' });
 });
 

@@ -32,7 +32,6 @@ class FakeNode implements LeaseNode {
     const deps = {
       node: this,
       state: machines[0].state,
-      clusterVersion: { active: 7 },
       clock: this.time,
       timers: this.time,
     };

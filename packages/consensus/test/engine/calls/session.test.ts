@@ -18,13 +18,14 @@ test('a session keeps retrying a request if several responses in a row are lost'
       deadline,
       encode: () => new Uint8Array(64),
       isStopped: () => false,
-      async send(payload, options = {}, toResult, recover) {
+      async send(payload, options = {}, toResult, first) {
+        first?.numbers.assign(payload);
         if (lossCount === 0) {
           return toResult(logId(1, 3), 'done', payload);
         }
         lossCount -= 1;
         const error = new IndeterminateError('the connection was lost');
-        return await (recover?.(error, payload, options, deadline(options)) ?? Promise.reject(error));
+        return await (first?.recover(error, payload, options, deadline(options)) ?? Promise.reject(error));
       },
     },
   );
