@@ -4,5 +4,5 @@ import { TEST_SEED } from './random.ts';
 
 configureGlobal({ seed: TEST_SEED });
 
-// biome-ignore lint/performance/noBarrelFile: importing it from here ensures that the seed is set.
+// biome-ignore lint/performance: importing it from here ensures that the seed is set.
 export * as fc from 'fast-check';
