@@ -53,7 +53,9 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     name: 'overflow-after-restart-counts',
     bug: 'A restarted node trusts its own stack overflow, although its previous process has completed the command.',
     origin: 'the hazard of a result that depends on the process',
-    patches: [{ file: OVERFLOW_CHECK, search: 'index <= this.#startIndex', replace: 'index <= -this.#startIndex' }],
+    patches: [
+      { file: OVERFLOW_CHECK, search: "mayHaveCompleted ? 'unknown'", replace: "mayHaveCompleted ? 'unconfirmed'" },
+    ],
     options: { workload: 'app', durationMs: 500, nodes: 1 },
   },
   {
