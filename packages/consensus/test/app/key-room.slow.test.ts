@@ -1,6 +1,6 @@
 /** Without `maxKeys`, neither load nor a leap of the clock shortens the life of an idempotency key. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { describe, mock, test } from 'node:test';
 import { type AppLimits, appBuilder } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import type { MemoryLimits } from '../../src/app/key-memory.ts';
@@ -157,6 +157,19 @@ describe('a room that is full of young keys', () => {
     assert.equal(await fill('b'), 0);
     await cluster.advance(MINUTE_MS);
     assert.equal(await fill('c'), ROOM_KEYS);
+  });
+
+  test('rehearses no command for the request that lets its keys age', async () => {
+    const first = mock.fn(() => 0);
+    const { command, define } = appBuilder(() => ({}));
+    const app = define({ commands: { first: command({ run: first }), count: command({ run: () => 1 }) } });
+    const { cluster, settings, fill, restartAll } = await start({}, SMALL_HEAP, 1);
+    Object.assign(settings, { app });
+    await restartAll();
+    await fill('a');
+    await restartAll();
+    await cluster.advance(1000);
+    assert.equal(first.mock.callCount(), 0);
   });
 
   test("follows a group's maxBytes, also if that is raised", async () => {
