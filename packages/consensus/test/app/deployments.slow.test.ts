@@ -182,6 +182,10 @@ for (const [kind, open] of Object.entries(KINDS)) {
 
     test('the override starts an apply that is not deterministic, and accepts no later replay', async (t) => {
       const { start, payAndCrash } = await setUp(t);
+      // In development, a rehearsal would refuse the command.
+      const { env } = process;
+      t.after(() => Object.assign(process, { env }));
+      process.env = { ...env, NODE_ENV: 'production' };
       let calls = 0;
       const release = { fee: () => (calls += 1) };
       await payAndCrash(await start(release));

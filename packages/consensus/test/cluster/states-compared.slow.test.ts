@@ -131,16 +131,14 @@ test('transfers leadership away from a diverged leader', async () => {
   await cluster.close();
 });
 
-test('only emits an event if the states of two voters differ', async () => {
+test('only the leader goes on serving if the states of two voters differ', async () => {
   const cluster = await formed([1, 2]);
   const { time } = cluster;
   cluster.leader.stateMachine.state[0] = 'bit flip';
   await writeMany(cluster, 'a');
   await time.until(() => cluster.leader.eventsOf('states-differ').length > 0);
   await time.advance(5000);
-  for (const node of cluster.nodes.values()) {
-    assert.deepEqual(codes(node), []);
-  }
+  assert.deepEqual([cluster.leader, ...cluster.followers].map(codes), [[], ['STATE_DIVERGED']]);
   assert.equal(cluster.leader.eventsOf('states-differ').length, 1);
   await cluster.close();
 });

@@ -92,10 +92,9 @@ for (const format of formats) {
 
 describe('format versions', () => {
   for (const format of formats) {
-    test(`rejects another version of the ${format.name}, and names that version`, () => {
+    test(`rejects another version of the ${format.name}, and names that version`, async () => {
       // The checksum of a message does not cover its entries, so pick a value that is checksummed as a whole.
-      const bytes = fc
-        .sample(format.values, { numRuns: 100, seed: 1 })
+      const bytes = (await fc.sample(format.values, { numRuns: 100, seed: 1 }))
         .map((value) => Uint8Array.from(format.encode(value)))
         .find((encoded) => toHex(encoded) === toHex(withRightChecksum(encoded)));
       assert.ok(bytes !== undefined);
