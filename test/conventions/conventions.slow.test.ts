@@ -282,7 +282,8 @@ describe('the public API', () => {
     const bases = API_REPORTS.flatMap((report) => [
       ...report.matchAll(/^export (?:abstract )?class (\w+) extends Error\b/gm),
     ]);
-    assert.deepEqual(bases.map(([, name]) => name).toSorted(), ['ConsensusError']);
+    // A duplicate is thrown inside a command, like an error of the application. Its caller gets `APPLY_FAILED`.
+    assert.deepEqual(bases.map(([, name]) => name).toSorted(), ['ConsensusError', 'DuplicateKeyError']);
   });
 
   test('names the limits among its options maxX', () => {

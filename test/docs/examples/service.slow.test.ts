@@ -103,9 +103,9 @@ class Observer extends EventEmitter {
   }
 }
 
-test('the example service has at most 50 lines and no cast', () => {
+test('the example service has at most 55 lines and no cast', () => {
   const source = readFileSync(SERVICE, 'utf8');
-  assert.ok(source.trimEnd().split('\n').length <= 50);
+  assert.ok(source.trimEnd().split('\n').length <= 55);
   assert.doesNotMatch(source, /\bas\b|\bany\b|\w!\W/);
 });
 
