@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 
-import { IS_EXHAUSTIVE } from '../../support/exhaustive.ts';
 import { skipUnless } from '../../support/programs.ts';
 import { canRestrict } from '../../support/sandbox.ts';
 import { type Failure, RestrictedCluster, retry } from './cluster.ts';
@@ -15,9 +14,6 @@ import { type Product, STARTERS } from './products.ts';
 const skip = skipUnless(canRestrict(), 'user and mount namespaces, and util-linux');
 
 const SHORTAGE_MS = 5000;
-
-// Safe: these are the keys of `STARTERS`. By default, one product runs for each kind of storage.
-const PRODUCTS = IS_EXHAUSTIVE ? (Object.keys(STARTERS) as Product[]) : (['lmdb', 'sqlite', 'groups'] as const);
 
 /** Asserts that each error names the missing resource and a remedy, and says that the call had no effect. */
 function assertExplained(failures: readonly Failure[], resource: RegExp, remedy: RegExp): void {
@@ -107,7 +103,8 @@ async function withReadOnlyBackups(t: TestContext, cluster: RestrictedCluster): 
 }
 
 describe('in a restricted environment', { skip, concurrency: 2 }, () => {
-  for (const product of PRODUCTS) {
+  // Safe: these are the keys of `STARTERS`.
+  for (const product of Object.keys(STARTERS) as Product[]) {
     test(product, { concurrency: 1 }, async (t) => {
       const cluster = await RestrictedCluster.prepare(t, product, 3);
       await cluster.form();
