@@ -18,7 +18,8 @@ const OLD_LIMITS = { retentionMs: DAY_MS, maxKeys: 100_000 };
 /** Opens a store and its room without a node. The test sets `log`, and the stores of one process share `clock`. */
 async function openReplica(limits: MemoryLimits = {}, clock: Clock = { nowMs: () => 0, wallMs: () => 0 }) {
   const logic = { apply: () => undefined, validate: () => undefined, versions: undefined, migrations: undefined };
-  const store = memoryStore(() => ({}), logic, { ...limits, clock, timers: systemTimers }, new Journal(assert.fail));
+  const parts = { journal: new Journal(assert.fail), executor: Object({ runner: { quota: null } }) };
+  const store = memoryStore(() => ({}), logic, { ...limits, clock, timers: systemTimers }, parts);
   // Safe: a state in memory does not read the identity.
   await store.stateMachine.open(undefined as never);
   // Safe: the tables of a store in memory are writable.
