@@ -195,7 +195,7 @@ describe('a restore on several nodes', () => {
     const options = await restored(2);
     await assert.rejects(startNode({ ...options, join: true }), { code: 'IDENTITY' });
     const { exitCode } = process;
-    t.after(() => void Object.assign(process, { exitCode: exitCode ?? 0 }));
+    t.after(() => void Object.assign(process, { exitCode }));
     const second = await createNode(options);
     await Promise.all([
       assert.rejects(second.propose(PUT), { code: 'FATAL' }),
