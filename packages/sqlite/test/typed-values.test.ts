@@ -13,7 +13,7 @@ import { SAVED } from './support/saved-text.ts';
 const PATHS = ['DIRECTORY', 'CLUSTER_STATE_FILE', 'FROM', 'MIGRATIONS', 'TLS_CA_FILE', 'TLS_CERT_FILE', 'TLS_KEY_FILE'];
 const TOKENS = ['PEER', 'MONITOR', 'READ', 'WRITE', 'ADMIN', 'MIGRATION'].map((name) => `${name}_TOKEN`);
 const SWITCHES = ['DOUBLE_QUOTED_STRINGS', 'ALLOW_UNSAFE_TRANSACTIONS'];
-const LIMITS = ['STATEMENT', 'IDLE', 'TRANSACTION', 'BATCH'].map((name) => `${name}_LIMIT_MS`);
+const LIMITS = ['STATEMENT', 'IDLE', 'TRANSACTION'].map((name) => `${name}_LIMIT_MS`);
 const MISTYPED_PATHS = ['s3:/backups/shop', 's3:bucket', 'file:backups', '~/backups', '"backups"', 'backups\r', ' a'];
 
 /** The other variables, each with a text and its value. */

@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { Agent, request } from 'node:http';
 import { type TestContext, test } from 'node:test';
 import v8 from 'node:v8';
-import { resolveRemote, withMigrationLimits } from '../../src/remote/options.ts';
 import { codesOf, pipeline, post, type Served, serveAlone, textsIn } from './support.ts';
 
 const insert = (text: string): string => `INSERT INTO item (text) VALUES ('${text}')`;
@@ -46,35 +45,17 @@ test('the SQL that all streams store is bounded, until they close it or end', as
   assert.deepEqual(codesOf(await pipeline(url, [store])), ['OK']);
 });
 
-test('after batchLimitMs, a request runs only its cleanup, and its transaction cannot be committed', async (t) => {
-  // The function blocks for longer than the limit, however fast the machine is.
-  const block = (): string => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 501);
-  const { url, database, client } = await serveAlone(t, { batchLimitMs: 500 }, { functions: { block } });
-  const plain = await pipeline(url, ['SELECT block()', insert('lost'), 'PRAGMA foreign_keys = on']);
-  assert.deepEqual(codesOf(plain), ['OK', 'STATEMENT_TIMEOUT', 'OK']);
-  assert.match(plain.results?.[1]?.error?.message ?? '', /500 ms \(batchLimitMs\)/);
-  const begun = await pipeline(url, ['BEGIN IMMEDIATE']);
-  const cut = await pipeline(url, [`${insert('lost')} RETURNING block()`, insert('lost'), 'COMMIT'], begun);
-  assert.deepEqual(codesOf(cut), ['OK', 'STATEMENT_TIMEOUT', 'TRANSACTION_ABORTED']);
-  await assert.rejects(client.batch([insert('lost'), 'SELECT block()', insert('lost')]), { code: 'STATEMENT_TIMEOUT' });
-  await assert.rejects(client.executeMultiple(`SELECT block(); ${insert('lost')}`), { code: 'STATEMENT_TIMEOUT' });
-  const whole = await pipeline(url, [`${insert('a')} RETURNING block()`, 'COMMIT'], await pipeline(url, ['BEGIN']));
-  assert.deepEqual([codesOf(whole), await textsIn(database)], [['OK', 'OK'], ['a']]);
-});
-
-test('by default, a batch may take as long as a transaction or a statement', () => {
-  const address = '127.0.0.1:0';
-  const node = { id: 1, address, peers: [address], directory: null };
-  const configs = [
-    {},
-    { transactionLimitMs: 90_000 },
-    { statementLimitMs: 80_000 },
-    { statementLimitMs: Infinity },
-  ].map((limits) => resolveRemote({ address, ...limits }, node, 'worker'));
-  assert.deepEqual(
-    configs.map((config) => [config.batchLimitMs, withMigrationLimits(config).batchLimitMs]),
-    [60_000, 90_000, 80_000, 60_000].map((limitMs) => [limitMs, 3_600_000]),
-  );
+test('a script runs to its end, however long it takes', async (t) => {
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  t.mock.method(performance, 'now', () => now() + skippedMs);
+  const skipMinute = (): string => {
+    skippedMs += 61_000;
+    return 'slow';
+  };
+  const { database, client } = await serveAlone(t, {}, { functions: { skipMinute } });
+  await client.executeMultiple(`${insert('a')}; SELECT skipMinute(); ${insert('b')}`);
+  assert.deepEqual(await textsIn(database), ['a', 'b']);
 });
 
 test('the connection of a refused body carries the next request', async (t) => {
