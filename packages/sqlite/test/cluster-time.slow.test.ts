@@ -47,7 +47,7 @@ test('a write that never learns the time is not applied, and its error says why'
 for (const thread of ['channel', 'application'] as const) {
   test(`a tenant uses the time of its host, also while it hibernates (${thread})`, async (t) => {
     makeClocksWrong(t);
-    const shops = await Shops.start(1, { thread, kinds: { shop: sqliteKind({ migrations }) } });
+    const shops = await Shops.start(1, { thread, kinds: { shop: sqliteKind({ migrations, localReads: true }) } });
     t.after(() => shops.close());
     const database = await shops.open(1, 'acme');
     await shops.untilHibernated('acme');
@@ -58,7 +58,7 @@ for (const thread of ['channel', 'application'] as const) {
 test('a tenant learns the time from its own leader if the catalogue has none', async (t) => {
   let shops: Shops | null = null;
   makeClocksWrong(t, (time) => shops === null || time === shops.host(1).parts.node.raft.runtime.clusterTime);
-  const started = await Shops.start(1, { kinds: { shop: sqliteKind({ migrations }) } });
+  const started = await Shops.start(1, { kinds: { shop: sqliteKind({ migrations, localReads: true }) } });
   t.after(() => started.close());
   shops = started;
   await checkYears(await shops.open(1, 'acme'));

@@ -36,6 +36,7 @@ async function checkRefusal(database: BaseDatabase): Promise<void> {
   }
   const stale = { consistency: 'stale' } as const;
   assert.deepEqual(await database.read((view) => view.get(QUERY), stale), { count: 1 });
+  assert.deepEqual(await database.read(() => statement.get(), stale), { count: 1 });
   assert.deepEqual(await database.transactionAsync(async (view) => view.get(QUERY), { ...stale, readOnly: true }), {
     count: 1,
   });

@@ -5,7 +5,7 @@ import { appBuilder } from 'zlayer-consensus/app';
 import { backupStorage } from 'zlayer-consensus/offline';
 import type { StateTransaction } from 'zlayer-consensus-lmdb';
 import type { Coordination } from 'zlayer-coordination';
-import type { Database } from 'zlayer-sqlite';
+import type { Database, View } from 'zlayer-sqlite';
 
 export type Product = 'memory' | 'lmdb' | 'sqlite' | 'tenants' | 'coordination' | 'etcd' | 'groups';
 
@@ -160,7 +160,7 @@ const MIGRATIONS = {
 type Sql = Pick<Database, 'exec' | 'read' | 'transactionAsync' | 'backup'>;
 
 function listIds(database: Sql): Promise<readonly number[]> {
-  const ids = (view: Parameters<Parameters<Sql['read']>[0]>[0]) => view.prepare('SELECT id FROM write').all();
+  const ids = (view: View) => view.prepare('SELECT id FROM write').all();
   return database.read((view) => ids(view).map((row) => Number(row['id'])), LIMIT);
 }
 
@@ -240,7 +240,8 @@ async function startGroups(settings: Settings): Promise<RunningNode> {
 async function startTenants(settings: Settings): Promise<RunningNode> {
   const { startHost } = await import('zlayer-groups');
   const { sqliteKind } = await import('zlayer-sqlite/groups');
-  const host = await startHost({ ...hostOptionsOf(settings), kinds: { shop: sqliteKind({ migrations: MIGRATIONS }) } });
+  const shop = sqliteKind({ migrations: MIGRATIONS, localReads: true });
+  const host = await startHost({ ...hostOptionsOf(settings), kinds: { shop } });
   const open = (key = 'main') => host.open('shop', key, LIMIT);
   const idle = settings.isRestoring === true ? null : await open('idle');
   const nextKey = rotatingKeys();

@@ -73,7 +73,7 @@ serveRpc<LargeMethods>({
   },
   async readUntilRebuilt() {
     const query = sql`SELECT * FROM event ORDER BY id DESC LIMIT 1`;
-    const lastId = database.get<{ id: number }>(query)?.id;
+    const lastId = await database.read((view) => view.get(query)?.['id'], { consistency: 'stale' });
     for (let slowestMs = 0; ; await sleep(READ_INTERVAL_MS)) {
       const startMs = performance.now();
       const row = await database.read((view) => view.get(query), LIMITS);

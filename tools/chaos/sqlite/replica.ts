@@ -35,6 +35,7 @@ export const startReplica: StartReplica<BankInput> = async (options, { run, back
     config: { ...options.config, ...log, proposeTimeoutMs: OPERATION_MS },
     migrations: { '001': SCHEMA },
     from: importFile,
+    localReads: true,
     // The extension that limits statements exists only in a built package.
     remote: { address, statementLimitMs: Number.POSITIVE_INFINITY },
     ...(backupLocation && { backup: { store: await storeAt(backupLocation), snapshotIntervalMs: 10_000 } }),

@@ -321,7 +321,7 @@ describe('limits', () => {
     assert.deepEqual(codesOf(reply), ['STATEMENT_TIMEOUT', 'OK', 'STATEMENT_TIMEOUT', 'TRANSACTION_ABORTED', 'OK']);
     // The application's own statements have no limit, although the last one has expired.
     const long = database.prepare(countTo(1000)).pluck();
-    assert.deepEqual([long.get(), await textsIn(database)], [1000, ['a', 'b']]);
+    assert.deepEqual([await database.read(() => long.get()), await textsIn(database)], [1000, ['a', 'b']]);
   });
 
   test('statements that have used up a turn of the event loop wait for the next', async () => {
@@ -345,7 +345,7 @@ describe('limits', () => {
     const reply = await pipeline(url, [write, 'BEGIN', write, 'COMMIT']);
     assert.deepEqual(codesOf(reply), ['RESPONSE_TOO_LARGE', 'OK', 'RESPONSE_TOO_LARGE', 'TRANSACTION_ABORTED']);
     assert.deepEqual(await textsIn(database), []);
-    assert.equal(database.prepare('SELECT length(randomblob(20000))').pluck().get(), 20_000);
+    assert.equal(await database.read(() => database.prepare('SELECT length(randomblob(20000))').pluck().get()), 20_000);
   });
 
   test('escapes, declared types and error messages count towards the size of a response', async (t) => {

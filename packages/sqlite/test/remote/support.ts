@@ -41,7 +41,8 @@ export async function serveAlone(
 ): Promise<Served> {
   const [address = ''] = await freeAddresses(1);
   const config = { ...CONFIG, electionTimeoutMinMs: 240_000, electionTimeoutMaxMs: 480_000 };
-  const database = await openAlone(t, { config, remote: { address, ...GENEROUS, ...remote }, ...options });
+  const own = { config, localReads: false, remote: { address, ...GENEROUS, ...remote } };
+  const database = await openAlone(t, { ...own, ...options });
   const url = `http://${address}`;
   return { database, url, client: createClient({ url }) };
 }

@@ -39,6 +39,7 @@ export class ManualDatabase extends BaseDatabase {
       {
         timeoutMs: TIMEOUT_MS,
         maxIdempotencyKeys: 10,
+        localReads: true,
       },
       WITHOUT_NODE,
     );

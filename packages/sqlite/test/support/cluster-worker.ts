@@ -5,7 +5,7 @@ import { SILENT } from './databases.ts';
 try {
   const database = await openDatabase({ ...JSON.parse(process.env['DATABASE_OPTIONS'] ?? ''), logger: SILENT });
   await database.run(sql`INSERT INTO item VALUES ('a')`);
-  process.send?.(`rows: ${database.all(sql`SELECT * FROM item`).length}`);
+  process.send?.(`rows: ${(await database.read(sql`SELECT * FROM item`)).length}`);
 } catch (error) {
   process.send?.(String(error));
 }

@@ -34,6 +34,7 @@ export interface OpenNode {
   readonly directoryOf: (id: number) => string;
 }
 
+/** Its nodes have `localReads`, so that a test can look at one node's file. */
 export async function newCluster(t: TestContext, nodeCount: number, common: TestOptions = {}): Promise<OpenNode> {
   const root = temporaryDirectory();
   const databases: Database[] = [];
@@ -41,7 +42,7 @@ export async function newCluster(t: TestContext, nodeCount: number, common: Test
   const peers = await freeAddresses(nodeCount);
   const directoryOf = (id: number): string => join(root, `${id}`);
   const open = async (id: number, options: TestOptions = {}): Promise<Database> => {
-    const own = { id, address: peers[id - 1] ?? '', peers, directory: directoryOf(id) };
+    const own = { id, address: peers[id - 1] ?? '', peers, directory: directoryOf(id), localReads: true };
     // If one node fails to open, the signal ends the others' wait for a quorum.
     const { thread, ...all } = { ...own, config: CONFIG, logger: SILENT, signal: t.signal, ...common, ...options };
     const database = await (thread === undefined ? openDatabase(all) : openDatabaseOn(thread, all));

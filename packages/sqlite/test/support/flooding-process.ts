@@ -7,6 +7,7 @@ import { CONFIG, SILENT } from './databases.ts';
 
 const [address = '', directory = ''] = process.argv.slice(2);
 const database = await openDatabaseOn('application', {
+  localReads: true,
   id: 1,
   address,
   peers: [address],

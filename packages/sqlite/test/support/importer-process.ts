@@ -6,7 +6,7 @@ import { CONFIG, SILENT } from './databases.ts';
 process.on('disconnect', () => process.exit());
 const options = JSON.parse(process.argv[2] ?? '');
 const migrations = { '001': 'CREATE TABLE page (number INTEGER PRIMARY KEY, author INTEGER)' };
-const database = await openDatabase({ ...options, migrations, config: CONFIG, logger: SILENT });
+const database = await openDatabase({ ...options, migrations, config: CONFIG, logger: SILENT, localReads: true });
 const COUNT = sql`SELECT count(*) AS count FROM page`;
 
 database.node.whileLeader(async (signal) => {

@@ -10,7 +10,10 @@ const FULL = { code: 'NO_SPACE', message: /maxBytes/ };
 for (const thread of ['channel', 'application'] as const) {
   test(`a tenant at its size limit can read and delete, but not grow (${thread})`, async (t) => {
     const maxBytes = (tenant: string): number => (tenant === 'small' ? 280_000 : Number.POSITIVE_INFINITY);
-    const shops = await Shops.start(1, { thread, kinds: { shop: sqliteKind({ migrations: MIGRATIONS, maxBytes }) } });
+    const shops = await Shops.start(1, {
+      thread,
+      kinds: { shop: sqliteKind({ migrations: MIGRATIONS, maxBytes, localReads: true }) },
+    });
     t.after(() => shops.close());
     const [small, large] = [await shops.open(1, 'small'), await shops.open(1, 'large')];
     await Promise.all([small, small, large, large, large].map((database) => insert(database, TEXT)));

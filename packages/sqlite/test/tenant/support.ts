@@ -78,7 +78,7 @@ export class Shops {
     const record = (_fields: object, message: string): void => void this.logLines.push(`host ${id}: ${message}`);
     const logger: Logger = { debug: () => undefined, info: record, warn: record, error: record };
     const { thread = 'channel', ...given } = { ...this.#options, ...options };
-    const { kinds = { shop: sqliteKind({ migrations: MIGRATIONS }) } } = given;
+    const { kinds = { shop: sqliteKind({ migrations: MIGRATIONS, localReads: true }) } } = given;
     const host = await (thread === 'channel' ? startHostOnChannel : startHost)<ShopKinds>({
       id,
       address: this.peers[id - 1] ?? '',

@@ -14,7 +14,7 @@ process.on('disconnect', () => process.exit());
 const [root = '', ...peers] = process.argv.slice(2);
 const common = {
   peers,
-  kinds: { shop: sqliteKind({ migrations: MIGRATIONS }) },
+  kinds: { shop: sqliteKind({ migrations: MIGRATIONS, localReads: true }) },
   hibernateAfterMs: 5,
   config: { ...CONFIG, snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 },
   logger: SILENT,

@@ -10,7 +10,7 @@ test('the consensus thread starts from the sources under --input-type=module', a
   const options = { id: 1, address: peers[0], peers, directory: temporaryDirectory() };
   const program = `import { openDatabase, sql } from '${new URL('../../src/index.ts', import.meta.url)}';
     const database = await openDatabase(${JSON.stringify(options)});
-    console.log('result', database.get(sql\`SELECT 7 AS value\`).value);
+    console.log('result', (await database.read(sql\`SELECT 7 AS value\`))[0].value);
     await database.close();`;
   const flags = ['--conditions=zlayer-source', '--input-type=module', '--eval', program];
   const { stdout } = await promisify(execFile)(process.execPath, flags);
