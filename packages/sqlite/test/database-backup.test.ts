@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
 import { sql } from '../src/sql/sql.ts';
-import { openAlone } from './support/databases.ts';
+import { IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
 const ITEMS = sql`SELECT * FROM item`;
@@ -30,6 +30,24 @@ describe('a backup', () => {
     assert.equal(database.all(ITEMS).length, 4200);
     await assert.rejects(database.backup(join(path, 'absent')), { code: 'ENOTDIR' });
     await Promise.all([database.backup(path), database.backup(newPath(t))]);
+  });
+
+  test('fails without a quorum and keeps the earlier file, unless old rows are asked for', async (t) => {
+    const open = await newCluster(t, 2, { ...IN_THIS_THREAD, migrations: { 1: 'CREATE TABLE item (text)' } });
+    const [first, second] = await Promise.all([open(1), open(2)]);
+    const path = newPath(t);
+    const countItems = (): number => {
+      using copy = new DatabaseSync(path);
+      return copy.prepare(ITEMS.text).all().length;
+    };
+    await first.run(sql`INSERT INTO item VALUES ('a')`);
+    await second.backup(path);
+    await second.run(sql`INSERT INTO item VALUES ('b')`);
+    await first.close();
+    await assert.rejects(second.backup(path, { timeoutMs: 50 }), { code: 'TIMEOUT' });
+    assert.equal(countItems(), 1);
+    await second.backup(path, { consistency: 'stale' });
+    assert.equal(countItems(), 2);
   });
 
   test('is complete and leaves no temporary file when several target the same path', async (t) => {
