@@ -195,10 +195,25 @@ test('uses an older snapshot in place of a damaged one, and names the gap of a m
   assert.deepEqual(await recoverIds(t, { store, position: 3 }), upTo(3));
 });
 
-test('history leaves out an object that is marked as corrupt, but a restore still tries it', async (t) => {
+test('history leaves out a marked object only while it is damaged, and a restore ignores marks', async (t) => {
   const store = await newStore(t);
-  await store.put(`damaged/${store.keyOf([6, 7])}`, new Uint8Array(0));
-  assert.equal(await periodsIn(store), '1-6');
+  const [segment, [snapshot = ''], [part = '']] = [
+    store.keyOf([6, 7]),
+    store.keysIn('snapshots/'),
+    store.keysIn('pages/'),
+  ];
+  const whole = await periodsIn(store);
+  for (const [marked, damaged, periods] of [
+    [segment, segment, '1-6'],
+    [snapshot, part, '5-7'],
+  ] as const) {
+    const intact = store.objects.get(damaged) ?? assert.fail();
+    await store.put(`damaged/${marked}`, new Uint8Array(0));
+    store.objects.set(damaged, intact.subarray(1));
+    assert.equal(await periodsIn(store), periods);
+    store.objects.set(damaged, intact);
+    assert.equal(await periodsIn(store), whole);
+  }
   assert.deepEqual(await recoverIds(t, { store }), upTo(7));
 });
 
