@@ -108,6 +108,19 @@ for (const thread of ['worker', 'application'] as const) {
   });
 }
 
+test("a tenant's watches and local reads fail once its host knows of its removal", async (t) => {
+  const shops = await Shops.start(3, { hibernateAfterMs: 3_600_000 });
+  t.after(() => shops.close());
+  const database = await shops.open(3, 'acme');
+  await insert(database, 'a');
+  const removed = { code: 'NOT_LEADER', message: /watch on a member: host 3 was removed/ };
+  const failed = assert.rejects(database.watch(['item']).next(), removed);
+  await shops.host(1).node.removeMember(3);
+  await failed;
+  await assert.rejects(database.watch(['item']).next(), removed);
+  assert.equal(isRefused(database), true);
+});
+
 test('a tenant serves local reads while its replica stops', async (t) => {
   const shops = await Shops.start(1, { hibernateAfterMs: 500 });
   t.after(() => shops.close());
