@@ -21,7 +21,7 @@ export type { Column, StatementResult } from './sql/connection.ts';
 export type { ReplicaFileErrorCode } from './sql/errors.ts';
 export { ReplicaFileError } from './sql/errors.ts';
 export type { Parameter, Prepared, PrepareOptions } from './sql/prepared.ts';
-export type { Sql, SqlValue } from './sql/sql.ts';
+export type { Sql, SqlInput, SqlValue } from './sql/sql.ts';
 export { sql } from './sql/sql.ts';
 export type { SqlAggregate, SqlFunction, UserCode } from './sql/user-code.ts';
 export type { Row, View } from './sql/view.ts';

@@ -139,7 +139,7 @@ describe('a statement', () => {
   test('rejects unsupported parameter types', async (t) => {
     const database = await openAlone(t);
     // The casts simulate a JavaScript caller.
-    for (const value of [true, undefined, new Date(0), {}, ['a']] as unknown as SqlValue[]) {
+    for (const value of [undefined, new Date(0), {}, ['a']] as unknown as SqlValue[]) {
       await assert.rejects(database.run(sql`INSERT INTO item (text) VALUES (${value})`), /has unsupported type/);
     }
     assert.throws(() => database.get('SELECT 1' as unknown as typeof ITEMS), /expected sql`...` instead of a string/);

@@ -2,9 +2,8 @@
  * Bounds the bytes of the statements that wait for their turn or their commit. The budgets belong to the thread, like
  * its heap, so all databases and tenants share them.
  */
-import { types } from 'node:util';
 import { MemoryBudget } from '../sql/memory-budget.ts';
-import type { Sql } from '../sql/sql.ts';
+import { isBinary, type Sql, type SqlInput } from '../sql/sql.ts';
 
 /** Larger writes have a budget of their own, so that an import or a flood of uploads refuses no ordinary write. */
 const SMALL_WRITE_BYTES = 64 * 1024;
@@ -38,7 +37,14 @@ function sizeOf(statement: Sql | string): number {
   const { text, values, named } = statement;
   let bytes = text.length;
   for (const value of named === undefined ? values : [...values, ...Object.values(named)]) {
-    bytes += VALUE_BYTES + (typeof value === 'string' || types.isUint8Array(value) ? value.length : 0);
+    bytes += VALUE_BYTES + lengthOf(value);
   }
   return bytes;
+}
+
+function lengthOf(value: SqlInput): number {
+  if (typeof value === 'string') {
+    return value.length;
+  }
+  return isBinary(value) ? value.byteLength : 0;
 }

@@ -1,7 +1,7 @@
 /** Matches values to the parameters of a statement. `node:sqlite` would bind NULL to a parameter that has no value. */
 
 import { QUOTED } from './check-statement.ts';
-import { checkValue, type Sql, type SqlValue } from './sql.ts';
+import { checkValue, type Sql, type SqlValue, toStored } from './sql.ts';
 
 /**
  * The parameters of a statement, in SQLite's numbering: https://sqlite.org/lang_expr.html#parameters. Each element is
@@ -67,7 +67,8 @@ export function keyOf(name: string, named: NonNullable<Sql['named']>): string {
  * @throws RangeError if a value is missing, or there are too many positional values
  */
 export function toArguments(placeholders: Placeholders, query: Sql): readonly SqlValue[] {
-  const { text, values, named = {} } = query;
+  const { text, named = {} } = query;
+  const values = query.values.map(toStored);
   if (values.length === placeholders.length && placeholders.every((placeholder) => placeholder === null)) {
     return values;
   }
@@ -80,8 +81,9 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
     if (!Object.hasOwn(named, key)) {
       throw new RangeError(`Missing named parameter "${key}"`);
     }
-    checkValue(named[key], name, text);
-    return [name, named[key]];
+    const value = named[key];
+    checkValue(value, name, text);
+    return [name, toStored(value)];
   });
   // The methods of `StatementSync` accept an object of named values before the positional ones.
   return [Object.fromEntries(entries), ...values];
