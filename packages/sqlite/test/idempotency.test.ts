@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
-import { type Database, type Sql, type SqlValue, sql } from '../src/index.ts';
+import { type Database, type Sql, type SqlValue, sql, type Transaction } from '../src/index.ts';
 import { openAlone } from './support/databases.ts';
 
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
@@ -111,6 +111,44 @@ describe('an id', () => {
       assert.deepEqual(await write(`${index}`), result);
     }
     assert.equal(database.all(ALL).length, writes.length);
+  });
+
+  test('is refused for another function, and accepted for a new closure of the same one', async (t) => {
+    const database = await openAlone(t);
+    const debit = (transaction: Transaction) => transaction.run(INSERT);
+    const credit = (transaction: Transaction) => transaction.run(sql`INSERT INTO item (text) VALUES ('b')`);
+    const writes: readonly ((id: string) => Promise<unknown>)[] = [
+      (id) => database.transaction((transaction) => debit(transaction), { id }),
+      (id) => database.transaction((transaction) => credit(transaction), { id }),
+      (id) => database.transaction(debit.bind(null), { id }),
+      (id) => database.transaction(credit.bind(null), { id }),
+      (id) => database.transactionAsync(async (transaction) => debit(transaction), { id }),
+      (id) => database.transactionAsync(async (transaction) => credit(transaction), { id }),
+    ];
+    const refused = { name: 'TypeError', message: /already used for another function. That first write was applied/ };
+    for (const [index, write] of writes.entries()) {
+      const result = await write(`${index}`);
+      await Promise.all(writes.toSpliced(index, 1).map((other) => assert.rejects(other(`${index}`), refused)));
+      assert.deepEqual(await write(`${index}`), result);
+    }
+    assert.equal(database.all(ALL).length, writes.length);
+  });
+
+  test('of a function is valid both from and for release 0.10.0', async (t) => {
+    const database = await openAlone(t);
+    // That release stores the hash of an empty text for both the SQL and the values of every function.
+    const empty = Buffer.from('e3b0c44298fc1c14', 'hex');
+    await database.exec(`CREATE TABLE zlayer_done (number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE,
+      result BLOB NOT NULL, sql_hash BLOB, values_hash BLOB, time_s INTEGER)`);
+    for (const id of ['before the column is added', 'afterwards']) {
+      await database.run(sql`INSERT INTO zlayer_done (id, result, sql_hash, values_hash, time_s)
+        VALUES (${id}, ${msgpackCodec().encodeResponse(7)}, ${empty}, ${empty}, unixepoch())`);
+      assert.equal(await database.transaction(() => 8, { id }), 7);
+      await assert.rejects(database.run(INSERT, { id }), REFUSED);
+      await database.transaction(() => 8, { id: 'new' });
+    }
+    const hashes = await database.read(sql`SELECT sql_hash, values_hash FROM zlayer_done WHERE id = 'new'`);
+    assert.deepEqual(hashes, [{ sql_hash: empty, values_hash: empty }]);
   });
 
   test('works with the table and the statements of release 0.6.0', async (t) => {
