@@ -1,0 +1,201 @@
+/** A migration leaves the rows that SQLite with foreign keys would leave, or is refused. */
+import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { Connection } from '../../src/sql/connection.ts';
+import { runScript } from '../../src/sql/script.ts';
+
+const ANOTHER_PARENT = /rows of api_key that have lost their row of account could get another one/;
+const MISSED_CASCADE = /a change of account would not cascade to api_key/;
+
+const accounts = (action: string): string => `
+  CREATE TABLE account (id INTEGER PRIMARY KEY, name TEXT UNIQUE, status);
+  CREATE INDEX by_status ON account (status);
+  CREATE TABLE api_key (account REFERENCES Account ${action});
+  CREATE TABLE log (value);
+  INSERT INTO account (name) VALUES ('alice'), ('bob'), ('demo');
+  INSERT INTO api_key VALUES (2), (3);`;
+const CASCADING = accounts('ON DELETE CASCADE ON UPDATE CASCADE');
+const DELETE = "DELETE FROM account WHERE name = 'demo';";
+const INSERT = "INSERT INTO account (name) VALUES ('treasury');";
+const CLEAN_UP = 'DELETE FROM api_key WHERE account NOT IN (SELECT id FROM account);';
+const REBUILD = `CREATE TABLE new_account (id INTEGER PRIMARY KEY, name TEXT, status);
+  INSERT INTO new_account SELECT * FROM account; DROP TABLE account; ALTER TABLE new_account RENAME TO account;`;
+
+function contentsOf(database: DatabaseSync): unknown {
+  const tables = database.prepare("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name").all();
+  return tables.map(({ name }) => [name, database.prepare(`SELECT * FROM "${name}"`).all()]);
+}
+
+function migrate(schema: string, ...parts: string[]): unknown {
+  const database = new DatabaseSync(':memory:', { enableForeignKeyConstraints: false });
+  const connection = Connection.of(database);
+  connection.counters.enableReset();
+  database.exec(`${schema}; BEGIN`);
+  try {
+    connection.acquire({ allowsSavepoints: true });
+    runScript(connection, parts, { foreignKeys: 'disabled', isStandalone: false });
+    return contentsOf(database);
+  } finally {
+    assert.deepEqual(connection.temporaryObjects(), []);
+    connection.close();
+  }
+}
+
+function assertAsInSqlite(schema: string, script: string): void {
+  using plain = new DatabaseSync(':memory:');
+  plain.exec(schema);
+  plain.exec(script);
+  assert.deepEqual(migrate(schema, script), contentsOf(plain), script);
+}
+
+test('a key cannot come back while rows still reference it', () => {
+  for (const script of [
+    DELETE + INSERT,
+    `DELETE FROM account; INSERT INTO account VALUES (2, 'eve', NULL)`,
+    `${DELETE} UPDATE account SET rowid = 3 WHERE id = 1`,
+    `UPDATE account SET id = -1 WHERE id = 3; ${INSERT}`,
+    'UPDATE account SET id = id - 1',
+    "REPLACE INTO account VALUES (3, 'treasury', NULL)",
+    'UPDATE OR REPLACE account SET id = 3 WHERE id = 1',
+    "REPLACE INTO account VALUES (9, 'bob', NULL); INSERT INTO account VALUES (2, 'eve', NULL)",
+    `CREATE TRIGGER renew AFTER DELETE ON account BEGIN ${INSERT} END; ${DELETE}`,
+    `CREATE TRIGGER purge AFTER INSERT ON log BEGIN ${DELETE} END; INSERT INTO log VALUES (1); ${INSERT}`,
+    `CREATE TRIGGER renew AFTER INSERT ON log BEGIN REPLACE INTO account (id) VALUES (3); END; INSERT INTO log VALUES (1)`,
+    `WITH one AS (SELECT 1) ${DELETE} ALTER TABLE account ADD COLUMN note; ${INSERT}`,
+    `${DELETE} ALTER TABLE api_key RENAME account TO owner; ${INSERT}`,
+    `${DELETE} PRAGMA foreign_keys = OFF; ${INSERT}`,
+    `PRAGMA foreign_keys = OFF; PRAGMA foreign_keys = ON; PRAGMA defer_foreign_keys = ON; ${DELETE} ${INSERT}`,
+    `SAVEPOINT a; ${DELETE} ROLLBACK TO a; ${DELETE} ${INSERT}`,
+    DELETE + REBUILD.replace('DROP', `${INSERT.replace('account', 'new_account')} DROP`),
+  ]) {
+    const refusal = script.includes('foreign_keys = ON') ? MISSED_CASCADE : ANOTHER_PARENT;
+    assert.throws(() => migrate(CASCADING, script), refusal, script);
+  }
+});
+
+test('the action of the foreign key decides as it does in SQLite', () => {
+  const replace = "REPLACE INTO account VALUES (3, 'renamed', NULL);";
+  for (const action of ['', 'ON DELETE RESTRICT', 'ON DELETE SET NULL', 'ON DELETE SET DEFAULT', 'ON UPDATE CASCADE']) {
+    assert.throws(() => migrate(accounts(action), DELETE + INSERT), ANOTHER_PARENT, action);
+    if (action.startsWith('ON DELETE')) {
+      assert.throws(() => migrate(accounts(action), replace), ANOTHER_PARENT, action);
+    } else {
+      assertAsInSqlite(accounts(action), replace + replace);
+    }
+  }
+  assertAsInSqlite(accounts('DEFERRABLE INITIALLY DEFERRED'), `BEGIN; ${DELETE} ${INSERT} COMMIT`);
+  assertAsInSqlite(accounts(''), `BEGIN; PRAGMA defer_foreign_keys = ON; ${DELETE} ${INSERT} COMMIT`);
+});
+
+test('keys of any form are guarded', () => {
+  for (const [parent, child] of [
+    ['(a, b, PRIMARY KEY (b, a)) WITHOUT ROWID', 'FOREIGN KEY (y, x) REFERENCES account'],
+    ['(a TEXT COLLATE NOCASE UNIQUE, b)', 'FOREIGN KEY (x) REFERENCES account (A)'],
+    ['(a, b, c AS (upper(a)) UNIQUE)', 'FOREIGN KEY (z) REFERENCES account (c)'],
+    ['(a UNIQUE ON CONFLICT REPLACE, b)', 'FOREIGN KEY (x) REFERENCES account (a)'],
+  ] as const) {
+    const schema = `CREATE TABLE account ${parent}; CREATE TABLE api_key (x, y, z, ${child} ON DELETE CASCADE);
+      INSERT INTO account VALUES ('k', 1), ('l', 1); INSERT INTO api_key VALUES ('k', 1, 'K')`;
+    const reuse = `INSERT INTO account VALUES ('${parent.includes('NOCASE') ? 'K' : 'k'}', 1)`;
+    const removal = parent.includes('REPLACE') ? '' : "DELETE FROM account WHERE a = 'k';";
+    assert.throws(() => migrate(schema, removal + reuse), ANOTHER_PARENT, parent);
+    assertAsInSqlite(schema, "DELETE FROM account WHERE a = 'l'; INSERT INTO account VALUES ('l', 1)");
+  }
+  const quoted = `CREATE TABLE [It's "É"] (id INTEGER PRIMARY KEY); CREATE TABLE "b'" (a REFERENCES [it's "É"]);
+    INSERT INTO [It's "É"] VALUES (1); INSERT INTO "b'" VALUES (1)`;
+  const back = `UPDATE [It's "É"] SET id = 2; UPDATE [It's "É"] SET id = 1`;
+  assert.throws(() => migrate(quoted, back), /rows of b' that/);
+});
+
+test('a migration that gives no row another parent runs', () => {
+  for (const script of [
+    DELETE + CLEAN_UP + INSERT,
+    `${DELETE} INSERT INTO account VALUES (7, 'new', NULL); ALTER TABLE account DROP COLUMN note; ${CLEAN_UP}`,
+    `DELETE FROM api_key; DELETE FROM account; ${INSERT} INSERT INTO api_key VALUES (last_insert_rowid())`,
+    `${DELETE} INSERT INTO log VALUES (changes()); ${CLEAN_UP} ${INSERT} INSERT INTO api_key VALUES (3); ${INSERT.replace('tr', '')}`,
+    'UPDATE account SET id = id + 10; UPDATE api_key SET account = account + 10 WHERE account < 10',
+    "INSERT INTO account (id, name) VALUES (3, 'upserted') ON CONFLICT (id) DO UPDATE SET name = excluded.name",
+    `INSERT INTO log VALUES (5); REPLACE INTO account VALUES (1, last_insert_rowid(), changes(), 0); ALTER TABLE log RENAME TO account_log`,
+    `SAVEPOINT a; ${DELETE} ROLLBACK TO a; RELEASE a; ${INSERT}`,
+    `CREATE TRIGGER keyed AFTER INSERT ON account BEGIN INSERT INTO api_key VALUES (NEW.id); END; ${DELETE} ${CLEAN_UP} ${INSERT}`,
+    `PRAGMA foreign_keys = OFF; ${DELETE} ${INSERT}`,
+  ]) {
+    const schema = `${CASCADING} ALTER TABLE account ADD COLUMN note`;
+    assertAsInSqlite(schema, script.replace("'new', NULL", "'new', NULL, NULL"));
+  }
+  const tree = `CREATE TABLE account (id INTEGER PRIMARY KEY, parent REFERENCES account ON DELETE CASCADE);
+    INSERT INTO account VALUES (1, 1), (2, 1)`;
+  assertAsInSqlite(tree, 'DELETE FROM account; INSERT INTO account VALUES (1, 1), (2, 1)');
+});
+
+test('a rebuild keeps its children, also after the table has been changed', () => {
+  const harmless = "REPLACE INTO account VALUES (1, 'alice', 'open'); DELETE FROM account WHERE id = 1;";
+  assert.deepEqual(migrate(CASCADING, harmless + REBUILD), migrate(CASCADING, harmless));
+});
+
+test('an orphan from before the migration, or a key that SQLite cannot check, refuses nothing', () => {
+  const odd = `INSERT INTO api_key VALUES (9); CREATE TABLE odd (a REFERENCES account (absent), b REFERENCES log)`;
+  const script = `DELETE FROM log; DELETE FROM account WHERE id = 1; INSERT INTO account (id) VALUES (1), (9)`;
+  assert.deepEqual(migrate(CASCADING + odd, script), migrate(CASCADING + odd, `PRAGMA foreign_keys = OFF; ${script}`));
+});
+
+test('after PRAGMA foreign_keys = ON, a change is refused only if it would have cascaded', () => {
+  const on = 'PRAGMA foreign_keys = ON;';
+  for (const script of [
+    DELETE,
+    'UPDATE account SET id = 9 WHERE id = 3',
+    'REPLACE INTO account (id) VALUES (3)',
+    "REPLACE INTO account VALUES (9, 'demo', NULL); UPDATE api_key SET account = 9 WHERE account = 3",
+  ]) {
+    assert.throws(() => migrate(CASCADING, on + script), MISSED_CASCADE, script);
+  }
+  for (const script of [
+    "UPDATE account SET status = 'open', name = upper(name), id = id",
+    "REPLACE INTO account VALUES (1, 'unreferenced', NULL); REPLACE INTO account VALUES (9, 'new', NULL); SELECT 1",
+    `DELETE FROM api_key WHERE account = 3; ${DELETE} ${INSERT}`,
+  ]) {
+    assertAsInSqlite(CASCADING, on + script);
+  }
+});
+
+test('in a script of several parts, OFF lasts until ON, and ON until the end of its part', () => {
+  const [off, on] = ['PRAGMA foreign_keys = OFF', 'PRAGMA foreign_keys = ON'];
+  assert.deepEqual(migrate(CASCADING, off, DELETE, INSERT), migrate(CASCADING, `${off}; ${DELETE} ${INSERT}`));
+  assert.deepEqual(migrate(CASCADING, on, DELETE, CLEAN_UP), migrate(CASCADING, DELETE + CLEAN_UP));
+  assert.throws(() => migrate(CASCADING, off, on, DELETE, INSERT), ANOTHER_PARENT);
+});
+
+test('a syntax error after a deletion is reported as it is', () => {
+  assert.throws(() => migrate(CASCADING, `${DELETE} INSERT account`), {
+    code: 'SQLITE_ERROR',
+    message: /syntax error/,
+  });
+});
+
+test('the referencing table is not read unless a removed key comes back', () => {
+  const database = new DatabaseSync(':memory:', { enableForeignKeyConstraints: false });
+  let readCount = 0;
+  database.function('counted', { deterministic: true }, (value) => {
+    readCount += 1;
+    return value;
+  });
+  database.exec(`CREATE TABLE account (id INTEGER PRIMARY KEY, name UNIQUE);
+    CREATE TABLE api_key (id, account AS (counted(id)) REFERENCES account ON DELETE CASCADE);
+    INSERT INTO account VALUES (1, 'a'), (2, 'b'); INSERT INTO api_key VALUES (1); BEGIN`);
+  const connection = Connection.of(database);
+  connection.acquire({ allowsSavepoints: true });
+  const countReads = (script: string): number => {
+    readCount = 0;
+    runScript(connection, [script], { foreignKeys: 'disabled', isStandalone: false });
+    return readCount;
+  };
+  assert.equal(
+    countReads(
+      "UPDATE account SET name = name || '!'; DELETE FROM account WHERE id = 2; INSERT INTO account VALUES (3, 'c')",
+    ),
+    0,
+  );
+  assert.ok(countReads("DELETE FROM account WHERE id = 3; INSERT INTO account VALUES (3, 'c')") > 0);
+  connection.close();
+});
