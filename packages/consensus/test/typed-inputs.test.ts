@@ -8,7 +8,7 @@ import { REAL_TIME_CONFIG } from '../../../test/support/real-time.ts';
 import { equivalentForms, utf16 } from '../../../test/support/saved-forms.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { until } from '../../../test/support/until.ts';
-import { readMovedMembers, writeMovedMembers } from '../src/adapters/storage/data-directory.ts';
+import { MOVED_MEMBERS_FILE, readAddresses, writeAddresses } from '../src/adapters/storage/data-directory.ts';
 import { ConsensusClient } from '../src/client/consensus-client.ts';
 import { type CommonNodeOptions, type Logger, startNode } from '../src/index.ts';
 import { clusterStateOf } from '../src/start/start-permission.ts';
@@ -102,12 +102,12 @@ test('the file of the cluster state is read as people save it', (t) => {
 test('the file of moved members is read as people save it', async (t) => {
   const directory = temporaryDirectory(t);
   const moved = new Map([[2, 'b:1']]);
-  await writeMovedMembers(directory, moved);
+  await writeAddresses(directory, MOVED_MEMBERS_FILE, moved);
   const file = join(directory, readdirSync(directory).join());
   for (const content of Object.values(equivalentForms('{"2":"b:1"}\n'))) {
     writeFileSync(file, content);
-    assert.deepEqual(await readMovedMembers(directory), moved);
+    assert.deepEqual(await readAddresses(directory, MOVED_MEMBERS_FILE), moved);
   }
   writeFileSync(file, utf16('{"2":"b:1"}'));
-  await assert.rejects(readMovedMembers(directory), /as JSON in UTF-8/);
+  await assert.rejects(readAddresses(directory, MOVED_MEMBERS_FILE), /as JSON in UTF-8/);
 });

@@ -26,6 +26,10 @@ export function singleVoterMembership(nodeId: NodeId, node: BasicNode): Membersh
   return { configs: [[nodeId]], nodes: new Map([[nodeId, node]]), retainRemoved: false };
 }
 
+export function addressesOf({ nodes }: Membership): readonly (readonly [NodeId, string])[] {
+  return Array.from(nodes, ([id, { addr }]) => [id, addr]);
+}
+
 /** @throws RangeError for an invalid ID, TypeError for an invalid address */
 export function checkNode(nodeId: NodeId, address: string): void {
   if (!isNodeId(nodeId)) {

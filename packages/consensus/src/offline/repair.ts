@@ -1,6 +1,6 @@
 /** Small changes to the data directory of a stopped node. They require access to the directory, not a credential. */
 
-import { readMovedMembers, writeMovedMembers } from '../adapters/storage/data-directory.ts';
+import { MOVED_MEMBERS_FILE, readAddresses, writeAddresses } from '../adapters/storage/data-directory.ts';
 import { amendLog } from '../adapters/storage/wal/file-log-store.ts';
 import { LogView } from '../adapters/storage/wal/log-view.ts';
 import { lockDirectory } from '../adapters/system/directory-lock.ts';
@@ -57,9 +57,9 @@ export async function setAddress(options: SetAddressOptions): Promise<SetAddress
       scanStorage({ paths, view }, options),
     );
     const known = findOtherMember(member, identity.nodeId, membership.effective.membership.nodes);
-    const moved = new Map(await readMovedMembers(directory));
+    const moved = new Map(await readAddresses(directory, MOVED_MEMBERS_FILE));
     moved.set(member, address);
-    await writeMovedMembers(directory, moved);
+    await writeAddresses(directory, MOVED_MEMBERS_FILE, moved);
     return { directory, member, address, loggedAddress: known.addr };
   } finally {
     await lock.release();

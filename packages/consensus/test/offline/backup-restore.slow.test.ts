@@ -28,6 +28,7 @@ describe('backupStorage and restoreBackup', () => {
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
     const { header, sizeBytes } = await backUp(first.node, directory, file);
     await workspace.stop(first);
+    await workspace.stop(2);
     assert.deepEqual(header.source, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
     assert.equal(sizeBytes, (await readFile(file)).byteLength);
     assert.equal(header.lastLogId.index, lastLogIndex);

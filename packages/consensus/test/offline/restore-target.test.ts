@@ -39,7 +39,7 @@ test('fills an existing directory in place, as mount points and link targets req
   await restore(link);
   const after = await stat(volume);
   assert.deepEqual([after.ino, after.mode, (await lstat(link)).isSymbolicLink()], [before.ino, before.mode, true]);
-  assert.deepEqual((await readdir(volume)).sort(), ['begun.json', 'log', 'lost+found', 'snapshots']);
+  assert.deepEqual((await readdir(volume)).sort(), ['begun.json', 'former.json', 'log', 'lost+found', 'snapshots']);
   assert.deepEqual((await verifyStorage({ directory: link })).issues, []);
 });
 

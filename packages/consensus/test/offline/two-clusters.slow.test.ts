@@ -132,21 +132,6 @@ describe('a restore on several nodes', () => {
     assert.deepEqual(await Promise.all(writes), [true, 'FATAL', 'FATAL']);
   });
 
-  test('does not count another recovered node, which keeps its store, as a member of the old cluster', async (t) => {
-    const site = await Site.prepare(t);
-    await site.stop(1, 2, 3);
-    for (const nodeId of [2, 3]) {
-      await recoverQuorum({ directory: site.workspace.directory(nodeId), nodeId });
-    }
-    const [old, node, other] = await Promise.all([site.open(1), site.open(2), site.open(3)]);
-    other.raft.runtime.restoreCheck.expectPeers();
-    // Node 3 responds before node 1, and has stopped by the next probe.
-    const responses = [other, old].map(({ raft }) => raft.runtime.inbound.handshakeResponse());
-    t.mock.method(node.raft.runtime.network, 'handshake', async () => responses.shift() ?? assert.fail('it is down'));
-    await node.bootstrapIfNeeded({ peers: PEERS.toReversed() });
-    await node.propose(PUT);
-  });
-
   test('never stops a node that has a write, also after a restart and a compaction', async (t) => {
     const site = await Site.prepare(t);
     await site.stop(1, 2, 3);
@@ -224,11 +209,61 @@ describe('a restore on one member of a healthy cluster', () => {
     await (await site.addAsNew(leader, 3)).propose(PUT);
   });
 
-  test('stops a node that the cluster never contacts, and finds the majority through one peer', async (t) => {
+  for (const tool of ['restore', 'recovery'] as const) {
+    for (const isGivenPeers of [true, false]) {
+      test(`stops a drill of a ${tool} before its first write, with ${isGivenPeers ? 'only itself as peer' : 'no peers'}`, async (t) => {
+        const site = await Site.prepare(t);
+        const directory = site.workspace.at('drill');
+        await site.stop(3);
+        if (tool === 'restore') {
+          await restoreBackup({ file: site.workspace.at('backup'), directory, nodeId: 3, address: addressOf(3) });
+        } else {
+          await cp(site.workspace.directory(3), directory, { recursive: true });
+          await recoverQuorum({ directory, nodeId: 3 });
+          await recoverQuorum({ directory, nodeId: 3 });
+        }
+        // The cluster connects only after the drill has had its chance to write.
+        site.workspace.isolate(3);
+        const { node } = await site.workspace.start(3, { directory, config });
+        t.mock.method(node.raft.runtime.network, 'handshake', async (address: string) =>
+          site.node(PEERS.indexOf(address) + 1).raft.runtime.inbound.handshakeResponse(),
+        );
+        const refusedWrite = assert.rejects(node.propose(PUT), { code: 'FATAL' });
+        if (isGivenPeers) {
+          await assert.rejects(node.bootstrapIfNeeded({ peers: [addressOf(3)] }), {
+            code: 'IDENTITY',
+            message: STILL_RUNS,
+          });
+        }
+        await refusedWrite;
+        await site.stop(3);
+        site.workspace.heal();
+        await (await site.start(3)).propose(PUT);
+      });
+    }
+  }
+
+  test('stops a node that the cluster never contacts', async (t) => {
     const site = await Site.prepare(t);
     await site.restore(4);
-    const refusal = { code: 'IDENTITY', message: /still runs: at least half of its members respond/ };
-    await assert.rejects(site.start(4, [addressOf(2), addressOf(4)]), refusal);
+    const refusal = { code: 'IDENTITY', message: /still runs: its node \d responds at .*--cluster-name/ };
+    await assert.rejects(site.start(4, [addressOf(4)]), refusal);
+    await site.node(2).propose(PUT);
+  });
+
+  test('lets a copy run that has its own credentials, or that was recovered at an address of its own', async (t) => {
+    const site = await Site.prepare(t);
+    await site.restore(4);
+    const restored = await site.open(4);
+    t.mock.method(restored.raft.runtime.network, 'handshake', () => Promise.reject(new UnauthenticatedError('no')));
+    await restored.bootstrapIfNeeded({ peers: [addressOf(4)] });
+    await restored.propose(PUT);
+    const [directory, address] = [site.workspace.directory(3), addressOf(5)];
+    await site.stop(3);
+    await recoverQuorum({ directory, nodeId: 3, address });
+    const { node: recovered } = await site.workspace.start(3, { address });
+    await recovered.bootstrapIfNeeded({ peers: [address] });
+    await recovered.propose(PUT);
     await site.node(2).propose(PUT);
   });
 
@@ -302,25 +337,18 @@ describe('a restore on one member of a healthy cluster', () => {
     assert.equal(await site.node(1).read((state) => Object(state).get('later')), 1);
   });
 
-  test('starts beside a minority of the old cluster', async (t) => {
+  test('stops beside a minority of the old cluster, and starts once that has stopped', async (t) => {
     const site = await Site.prepare(t);
     await site.stop(1, 3);
     await site.restore(3);
-    await (await site.start(3)).propose(PUT);
-    await until(() => isSuperseded(site.node(2)));
-  });
-
-  test('does not pause again when a node of that minority reconnects', async (t) => {
-    const site = await Site.prepare(t);
-    await site.stop(1, 2, 3);
-    await site.restore(3);
-    const { inbound, restoreCheck } = (await site.start(3)).raft.runtime;
-    const connections = t.mock.method(restoreCheck, 'onPredecessorConnected');
+    await assert.rejects(site.start(3), { code: 'IDENTITY', message: STILL_RUNS });
+    await site.stop(2, 3);
+    const node = await site.start(3, [addressOf(3)]);
     await site.open(2);
-    await until(() => connections.mock.callCount() > 0 && !restoreCheck.isChecking);
-    const [envelope] = connections.mock.calls[0]?.arguments ?? assert.fail();
-    assert.throws(() => inbound.admit(envelope), { reason: 'cluster' });
-    assert.equal(restoreCheck.isChecking, false);
+    assert.match(await stopOf(node), /still runs: its node 2 has connected/);
+    assert.equal(isSuperseded(site.node(2)), false);
+    await site.stop(2, 3);
+    await (await site.start(3)).propose(PUT);
   });
 
   test('under another cluster name stops neither, even at the address of a member', async (t) => {
