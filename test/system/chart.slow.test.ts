@@ -4,12 +4,13 @@ import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { createServer } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { parseAllDocuments } from 'yaml';
+import { makeCertificate } from '../../packages/consensus/test/adapters/network/http/self-signed.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess } from '../support/node-process.ts';
@@ -265,7 +266,8 @@ describe('the Helm chart', { skip }, () => {
     // The pod is not ready at first, and the API fails once.
     const statuses = [503, 200, 500, 200];
     const requests: string[] = [];
-    const server = createServer(async (request, response) => {
+    const certificate = makeCertificate('api');
+    const server = createServer(certificate, async (request, response) => {
       requests.push([request.method, request.url, request.headers.authorization, await text(request)].join(' ').trim());
       response.writeHead(statuses.shift() ?? 500).end();
     }).listen(0, '127.0.0.1');
@@ -273,10 +275,13 @@ describe('the Helm chart', { skip }, () => {
     await once(server, 'listening');
     const tokenFile = join(temporaryDirectory(), 'token');
     writeFileSync(tokenFile, 'secret');
-    const [, flag, program, ...urls] = containers[0].command.slice(0, -1);
-    const origin = `http://127.0.0.1:${Object(server.address()).port}`;
-    const localUrls = urls.map((url: string) => origin + new URL(url).pathname);
-    await promisify(execFile)(process.execPath, [flag, program, ...localUrls, tokenFile], { signal: t.signal });
+    const authority = join(temporaryDirectory(), 'ca.crt');
+    writeFileSync(authority, certificate.cert);
+    const [, flag, program, probe, path] = containers[0].command;
+    const port = String(Object(server.address()).port);
+    const env = { KUBERNETES_SERVICE_HOST: '127.0.0.1', KUBERNETES_SERVICE_PORT: port, NODE_EXTRA_CA_CERTS: authority };
+    const args = [flag, program, `https://127.0.0.1:${port}${new URL(probe).pathname}`, path, tokenFile];
+    await promisify(execFile)(process.execPath, args, { env, signal: t.signal });
     const patch = 'PATCH /api/v1/namespaces/shop/configmaps/db-first-start Bearer secret {"data":null}';
     assert.deepEqual(requests, ['GET /readyz', 'GET /readyz', patch, patch]);
   });

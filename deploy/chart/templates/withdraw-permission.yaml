@@ -52,7 +52,10 @@ spec:
             - node
             - --eval
             - |
-              const [probe, configMap, tokenFile] = process.argv.slice(1);
+              const [probe, path, tokenFile] = process.argv.slice(1);
+              // The API server's certificate need not name kubernetes.default.svc.
+              const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
+              const configMap = `https://${host.includes(':') ? `[${host}]` : host}:${port}${path}`;
               let wasReady = false;
               async function withdraw() {
                 wasReady ||= (await fetch(probe)).ok;
@@ -66,7 +69,7 @@ spec:
               }
               setInterval(() => withdraw().catch((error) => console.error(String(error.cause ?? error))), 1000);
             - http://{{ $name }}-0.{{ include "zlayer.domain" . }}:9090/readyz
-            - https://kubernetes.default.svc/api/v1/namespaces/{{ .Release.Namespace }}/configmaps/{{ $name }}-first-start
+            - /api/v1/namespaces/{{ .Release.Namespace }}/configmaps/{{ $name }}-first-start
             - /var/run/secrets/kubernetes.io/serviceaccount/token
           env:
             - { name: NODE_EXTRA_CA_CERTS, value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt }
