@@ -2,9 +2,9 @@
  * The one reader of PEM. OpenSSL silently skips a block that is indented, joined to the previous one, or damaged. It
  * therefore receives only what this reader has found, in the standard form.
  */
+import { isUtf8 } from 'node:buffer';
 import { X509Certificate } from 'node:crypto';
 import type { SecureContextOptions } from 'node:tls';
-import { decodeText } from '../../../base/user-text.ts';
 import { readCredentialFile } from './credential-file.ts';
 
 /** A bundle of all public authorities has about a fifth of this size. */
@@ -26,8 +26,15 @@ const USES: Readonly<Record<PemUse, { readonly labels: RegExp; readonly noun: st
 const BLOCK =
   /(?<=(?:^|-----)[^\S\n]*)-----BEGIN ([A-Z\d. ]+)-----\s*(Proc-Type:.*\s+DEK-Info:.*)?([A-Za-z\d+/=\s]+)-----END \1-----/gm;
 
-/** Matches what is left of a damaged block. Other text between the blocks is a comment. */
-const REMAINS = /--(BEGIN|END)\b/i;
+/**
+ * Matches what is left of a damaged block: a delimiter with a known label, or one that is cut off. Other text between the
+ * blocks is a comment, in any encoding.
+ */
+const REMAINS =
+  /--(BEGIN|END)\s+((TRUSTED|X509|RSA|DSA|EC|ENCRYPTED|OPENSSH)\s+)?(CERTIFICATE|(PRIVATE|PUBLIC)\s+KEY|PKCS7)\s*(-|$)|-----BEGIN[A-Z\d ]*$/i;
+
+/** What shows a certificate in another format among the comments: `BEGIN` in UTF-16, and the OID of a name in DER. */
+const OTHER_FORMATS = ['B\0E\0G\0I\0N', '\x06\x03\x55\x04'];
 
 /** The last valid content for each use and path. A node reads its files every second, and parsing a bundle is slow. */
 const checked = new Map<string, string>();
@@ -35,7 +42,7 @@ const checked = new Map<string, string>();
 /**
  * Returns the blocks of a file that serve a use, for OpenSSL.
  * @param name - The option or flag that names the file, for the error.
- * @throws Error if the file cannot be read, exceeds 1 MiB, is not UTF-8, has a damaged block, or has none for the use
+ * @throws Error if the file cannot be read, exceeds 1 MiB, is DER or UTF-16, has a damaged block, or has none for the use
  */
 export function readPemFile(name: string, path: string, use: PemUse): string {
   // Never repeat a key that was given in place of its path.
@@ -78,11 +85,16 @@ export function certificatesIn(pems: SecureContextOptions['ca'], name: string = 
 
 function blocksOf(name: string, pems: SecureContextOptions['ca']): readonly Record<'label' | 'pem', string>[] {
   return [pems ?? []].flat().flatMap((given) => {
+    const bytes = Buffer.from(given);
+    const isBinary = !bytes.includes('-----BEGIN') && !isUtf8(bytes);
+    if (isBinary || OTHER_FORMATS.some((mark) => bytes.includes(mark))) {
+      throw new TypeError(`${name} must be PEM and not DER or UTF-16, also in part: convert it`);
+    }
     // A block that is commented out is withdrawn.
-    const text = decodeText(`${name}, which must be PEM and not DER,`, Buffer.from(given)).replaceAll(
-      /^[^\S\n]*#.*/gm,
-      '',
-    );
+    const text = bytes
+      .toString()
+      .replaceAll('\0', '')
+      .replaceAll(/^[^\S\n]*#.*/gm, '');
     const blocks = [...text.matchAll(BLOCK)].map(([, label = '', headers, body = '']) => {
       const head = headers === undefined ? '' : `${headers.trim().replace(/\s+DEK-Info/, '\nDEK-Info')}\n\n`;
       const base64 = body.replaceAll(/\s/g, '').replaceAll(/.{1,64}/g, '$&\n');

@@ -54,6 +54,19 @@ for (const [form, ca] of Object.entries(VALID)) {
   });
 }
 
+test('any text in any encoding may stand between the blocks', (t) => {
+  const comments = [
+    'friendlyName: Z\xfcrich\n',
+    '\0',
+    '-----begin of node 1-----\n',
+    '-----END OF CERTIFICATE 1-----\n',
+  ];
+  for (const comment of comments) {
+    const bytes = Buffer.from([comment, first.cert, comment, second.cert, comment].join(''), 'latin1');
+    assert.deepEqual([readPemFile('--ca', saved(t, bytes), 'ca'), checkedTls({ ca: bytes }).ca], [BOTH, BOTH], comment);
+  }
+});
+
 test('an authority that is commented out is not trusted', (t) => {
   assert.equal(readPemFile('--ca', saved(t, first.cert.replaceAll(/^./gm, '# $&') + second.cert), 'ca'), second.cert);
 });
@@ -81,6 +94,7 @@ const INVALID: Record<string, readonly [string | Buffer, RegExp]> = {
   'an addition in DER': [appended(new X509Certificate(second.cert).raw), /must be PEM and not DER/],
   'an addition in PKCS7': [first.cert + second.cert.replaceAll('CERTIFICATE', 'PKCS7'), /openssl pkcs7/],
   'a truncated addition': [BOTH.slice(0, -100), /incomplete or damaged PEM block at line/],
+  'an addition that ends in its first line': [`${BOTH}-----BEGIN CERTIF`, /incomplete or damaged PEM block at line/],
   'a block without its beginning': [`#${BOTH}`, /incomplete or damaged PEM block at line/],
   'a missing line': [first.cert + second.cert.split('\n').toSpliced(2, 1).join('\n'), /damaged certificate, number 2/],
   'lower case': [BOTH.toLowerCase(), /damaged PEM block at line 1/],
@@ -92,24 +106,31 @@ for (const [form, [content, reason]] of Object.entries(INVALID)) {
     const timers = new FakeTime({ immediates: 'real' });
     const rotation = new TlsRotation({ source, needsCa: true, logger: SILENT, timers });
     rotation.start(t.signal);
+    const warnings = t.mock.method(process, 'emitWarning', () => undefined);
     readClientTls(source);
     writeFileSync(source.caFile, content);
     timers.tick(1000);
     assert.deepEqual([rotation.current.ca, readClientTls(source).ca], [BOTH, BOTH]);
     assert.match(String(rotation.problem), reason);
+    assert.match(String(warnings.mock.calls[0]?.arguments[0]), reason);
     assert.ok(rotation.problem?.includes(source.caFile));
     assert.throws(() => checkedTls(source), { code: 'CONFIG', message: reason });
   });
 }
 
-test('a client keeps its certificate until the new one has its key, and the error names both files', (t) => {
+test('a client keeps its certificate until the new one has its key, and warns once with both files', (t) => {
   const source = { certFile: saved(t, first.cert), keyFile: saved(t, first.key) };
+  const warnings = t.mock.method(process, 'emitWarning', () => undefined);
   readClientTls(source);
   writeFileSync(source.certFile, second.cert);
-  assert.deepEqual(readClientTls(source), first);
+  assert.deepEqual([readClientTls(source), readClientTls(source)], [first, first]);
   assert.throws(() => checkedTls(source), new RegExp(`cannot use ${source.certFile} with ${source.keyFile}`));
   writeFileSync(source.keyFile, second.key);
   assert.deepEqual(readClientTls(source), second);
+  assert.equal(warnings.mock.callCount(), 1);
+  const [message, options] = warnings.mock.calls[0]?.arguments ?? [];
+  assert.match(String(message), new RegExp(`previous ones remain in use.*${source.certFile} with ${source.keyFile}`));
+  assert.deepEqual(options, { code: 'CONSENSUS_TLS_INVALID' });
 });
 
 test('a key that is given in place of its path is not repeated', () => {
