@@ -5,7 +5,16 @@ import { readCredentialFile } from './credential-file.ts';
 export const TOKEN_LENGTH_MIN = 16;
 
 /** Matches visible ASCII, which a header value requires. */
-export const TOKEN: RegExp = /^[\x21-\x7e]+$/;
+const VISIBLE = /^[\x21-\x7e]+$/;
+
+/** What is plainly no secret. The patterns are narrow, because a random password may begin with any character. */
+const PLACEHOLDERS = [
+  /\$\{[A-Z_][A-Z\d_]{2,}\}/,
+  /^\$\{[A-Za-z_][\w.]*(:?[-=?+].*)?\}$/,
+  /^(\$[A-Z_][A-Z\d_]*|\$\(\w+\)|%[A-Z_][A-Z\d_]*%)$/,
+  /^(<[a-z][\w.-]*>|\[[a-z_-]+\]|\$?\{\{[\w.-]+\}\})$/i,
+  /^(\W)\1{3,}$/,
+];
 
 const TOKEN_FILE_BYTES_MAX = 65_536;
 
@@ -26,9 +35,10 @@ export interface ReloadedTokens {
 }
 
 /**
- * Returns the tokens of a file that has one on each line. Blank lines, and lines that begin with `#`, are ignored.
+ * Returns the tokens of a file that has one on each line. Blank lines are ignored, and so are lines that begin with `#`,
+ * which may have any encoding that extends ASCII.
  * @param name - The option or flag that names the file, for the error.
- * @throws Error if the file cannot be read, exceeds 64 KiB, is not UTF-8, has any other line, or has no token
+ * @throws Error if the file cannot be read, exceeds 64 KiB, is UTF-16, has any other line, or has no token
  */
 export function readTokenFile(name: string, path: string): readonly string[] {
   const { listed, error } = reloadTokenFile(name, path);
@@ -67,9 +77,8 @@ function isListedIn(line: string, token: string): boolean {
 }
 
 function parseTokens(name: string, bytes: Uint8Array, previous: readonly string[]): readonly string[] {
-  const lines = decodeText(name, bytes)
-    .split(/\r\n?|\n/)
-    .map((line) => line.trim());
+  const text = bytes.includes(0) ? decodeText(name, bytes) : new TextDecoder().decode(bytes);
+  const lines = text.split(/\r\n?|\n/).map((line) => line.trim());
   const tokens = lines.filter((line) => line !== '' && !line.startsWith('#'));
   if (tokens.length === 0) {
     throw new TypeError(`${name} has no token: write one on a line that does not begin with #, which marks a comment`);
@@ -80,7 +89,7 @@ function parseTokens(name: string, bytes: Uint8Array, previous: readonly string[
     const isJoined =
       !previous.includes(token) &&
       removed.some((old) => token.startsWith(old) && token.length >= old.length + TOKEN_LENGTH_MIN);
-    const rule = isJoined ? 'not continue the previous token: give each token its own line' : brokenRuleOf(token);
+    const rule = isJoined ? 'not continue the previous token: give each token its own line' : brokenRuleOfLine(token);
     if (rule !== null) {
       throw new TypeError(`${name} has an invalid token on line ${lines.indexOf(token) + 1}: it must ${rule}`);
     }
@@ -88,10 +97,21 @@ function parseTokens(name: string, bytes: Uint8Array, previous: readonly string[
   return tokens;
 }
 
-function brokenRuleOf(token: string): string | null {
-  if (!TOKEN.test(token)) {
-    return 'be visible ASCII characters, without spaces; a comment needs its own line, which begins with #';
+function brokenRuleOfLine(token: string): string | null {
+  return VISIBLE.test(token)
+    ? brokenRuleOf(token)
+    : 'be visible ASCII characters, without spaces; a comment needs its own line, which begins with #';
+}
+
+/** Returns what a token must do or be, if it is invalid. The result never contains the token. */
+export function brokenRuleOf(token: unknown, lengthMin: number = TOKEN_LENGTH_MIN): string | null {
+  if (typeof token !== 'string' || !VISIBLE.test(token)) {
+    return 'be one or more visible ASCII characters, without spaces or line ends';
   }
-  const isShort = token.length < TOKEN_LENGTH_MIN;
-  return isShort ? `have at least ${TOKEN_LENGTH_MIN} characters; create one with "openssl rand -hex 32"` : null;
+  const unquoted = token.replace(/^(['"])(.*)\1$/, '$2');
+  if (PLACEHOLDERS.some((pattern) => pattern.test(unquoted))) {
+    return 'be a secret, not a placeholder or an unexpanded variable; create one with "openssl rand -hex 32"';
+  }
+  const isShort = token.length < lengthMin;
+  return isShort ? `have at least ${lengthMin} characters; create one with "openssl rand -hex 32"` : null;
 }

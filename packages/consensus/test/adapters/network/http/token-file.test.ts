@@ -32,6 +32,36 @@ test('a token file is read as people save it, without its comments', (t) => {
   }
 });
 
+test('the comments of a token file may be in a legacy encoding', (t) => {
+  assert.deepEqual(readTokenFile('file', tokenFile(t, Buffer.from(`# Zürich\n${BOTH}`, 'latin1')).file), [OLD, NEW]);
+});
+
+test('a placeholder is no token in any form, but a password may begin like one', () => {
+  const name = 'LEDGER_ADMIN_TOKEN';
+  const variables = [`\${${name}}`, `"\${${name}}"`, `\${${name}:-x}`, `\${ledger.admin.token}`, `prod-\${${name}}`];
+  const others = [
+    `$${name}`,
+    `$(${name})`,
+    `%${name}%`,
+    `\${{secrets.${name}}}`,
+    '<your-admin-token>',
+    '[production-cluster]',
+  ];
+  for (const token of [...variables, ...others, '*'.repeat(16)]) {
+    for (const form of [token, [OLD, token], () => token]) {
+      assert.match(String(acceptedTokenProblems('authToken', form)[0]?.rule), /not a placeholder/, token);
+    }
+    assert.equal(tokenProblems('authToken', token).length, 1);
+    const reloaded = (): string[] => [token, OLD];
+    assert.deepEqual(acceptedTokens(reloaded), [OLD]);
+  }
+  for (const start of ['$', '${', '<', '[', '{', '%', '"', '//', '$2b$10$']) {
+    for (const end of ['', '}', '>', ']', '"']) {
+      assert.deepEqual(acceptedTokenProblems('authToken', `${start}Xk9!mQ2vLp8sW4zR${end}`), [], start + end);
+    }
+  }
+});
+
 /** Edits of a file with both tokens: the content, the reason for a refusal, and the tokens that it still lists. */
 const INVALID: Record<string, readonly [string | Buffer, RegExp, readonly string[]]> = {
   'a comment after a token': [`${OLD} # old\n${NEW}\n${THIRD}`, /line 1: .*a comment needs its own line/, [OLD, NEW]],
@@ -44,7 +74,8 @@ const INVALID: Record<string, readonly [string | Buffer, RegExp, readonly string
   'a comment that touches a token': [`${NEW}# replaces ${OLD}`, /line 1/, [NEW]],
   'comments of other languages': [`// ${OLD}\n; ${OLD}\n-- ${OLD}\nREM ${OLD}\n${NEW}`, /line 1/, [NEW]],
   'an addition after a missing newline': [`${OLD}\n${NEW}${THIRD}\n`, /line 2: .*its own line/, [OLD, NEW]],
-  'a comment in Latin-1': [Buffer.from(`# Zürich\n${NEW}`, 'latin1'), /Latin-1/, [NEW]],
+  'a token in Latin-1': [Buffer.from(`${THIRD}#ü\n${NEW}`, 'latin1'), /line 1: it must be visible ASCII/, [NEW]],
+  'a placeholder': [`${NEW}\n$THE_CLUSTER_TOKEN`, /line 2: it must be a secret/, [NEW]],
 };
 
 for (const [name, [content, reason, listed]] of Object.entries(INVALID)) {
