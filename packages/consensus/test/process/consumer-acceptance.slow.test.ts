@@ -29,7 +29,7 @@ async function startMember(id: number): Promise<Member> {
   const node = await new ConsensusNodeBuilder<number, number>(id, address)
     .withConfig(REAL_TIME_CONFIG)
     .buildWith(new MemLogStore(), stateMachine, new HttpNetwork());
-  const service = raftService(node.raft);
+  const service = raftService(node.raft, { allowUnauthenticatedLoopback: true });
   server.on('request', service);
   service.attach(server);
   return {

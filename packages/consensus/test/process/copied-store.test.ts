@@ -38,7 +38,7 @@ async function start(
     counter,
     new HttpNetwork(),
   );
-  const service = raftService(node.raft);
+  const service = raftService(node.raft, { allowUnauthenticatedLoopback: true });
   server.on('request', service);
   service.attach(server);
   node.signal.addEventListener('abort', () => server.close());

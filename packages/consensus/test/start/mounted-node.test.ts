@@ -9,9 +9,10 @@ import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
-import type { RaftService } from '../../src/adapters/network/http/index.ts';
+import { HttpNetwork, type RaftService, raftService } from '../../src/adapters/network/http/index.ts';
+import { MemLogStore, MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
-import { type CommonNodeOptions, startNode } from '../../src/index.ts';
+import { type CommonNodeOptions, ConsensusNodeBuilder, startNode } from '../../src/index.ts';
 import { makeCertificate } from '../adapters/network/http/self-signed.ts';
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
@@ -87,4 +88,35 @@ test('allowUnauthenticatedLoopback admits callers on loopback, but none that a p
   const address = await mount(t, { allowUnauthenticatedLoopback: true });
   assert.equal(await write(address), 1);
   assert.deepEqual([await statusOf(address), await statusOf(address, { via: '1.1 proxy' })], [200, 401]);
+});
+
+test('a raftService that is mounted by hand refuses callers on loopback without a credential, unless it admits them', async (t) => {
+  const [closed = '', open = ''] = await freeAddresses(2);
+  const builder = new ConsensusNodeBuilder<string, number>(1, open).withConfig(REAL_TIME_CONFIG).withLogger(SILENT);
+  const node = await builder.buildWith(new MemLogStore(), new MemStateMachine(STATE), new HttpNetwork());
+  t.after(() => node.shutdown());
+  await node.bootstrap();
+  for (const [address, options] of [
+    [closed, {}],
+    [open, { allowUnauthenticatedLoopback: true }],
+  ] as const) {
+    const server = createServer();
+    t.after(() => server.close().closeAllConnections());
+    await listenAt(server, address)(raftService(node.raft, options));
+  }
+  await assert.rejects(write(closed), { code: 'UNAUTHENTICATED', message: /allowUnauthenticatedLoopback/ });
+  assert.equal(await write(open), 1);
+});
+
+test('tls: undefined is refused unless the node serves only loopback, but the option may be omitted', async (t) => {
+  const [remote, authToken] = ['node-1.invalid:9000', 'the-cluster-secret'];
+  const alone = { authToken, address: remote, peers: [remote], clusterState: 'new', listen: () => undefined } as const;
+  const refusal = {
+    code: 'CONFIG',
+    message: /tls.* is undefined, so node-1.invalid:9000 would be served in clear text/,
+  };
+  await assert.rejects(mount(t, { ...alone, tls: undefined }), refusal);
+  await assert.rejects(mount(t, { authToken, clientAddress: remote, tls: undefined }), refusal);
+  await mount(t, alone);
+  assert.equal(await write(await mount(t, { authToken, tls: undefined }), { authToken }), 1);
 });

@@ -25,7 +25,7 @@ const node = await new ConsensusNodeBuilder(id, own)
   .withConfig(quick)
   .withLogger(SILENT_LOGGER)
   .buildWith(storage, state, new HttpNetwork());
-const raft = raftService(node.raft);
+const raft = raftService(node.raft, { allowUnauthenticatedLoopback: true });
 raft.attach(createServer(raft).listen(Number(own.split(':')[1]), '127.0.0.1'));
 await node.bootstrapIfNeeded({ peers });
 const keys = coordinate(node, state);

@@ -37,7 +37,7 @@ export interface ExpectedNode {
 export type NodeFor = (from: NodeId | null) => InboundHandler;
 
 export const AUTH_HINT: string =
-  'set an authToken on every node (in startNode, or in HttpNetwork and raftService), use certificates that name the nodes, or set allowUnauthenticated';
+  'set an authToken on every node (in startNode, or in HttpNetwork and raftService), use certificates that name the nodes, or set allowUnauthenticated (on one machine: allowUnauthenticatedLoopback)';
 
 /** Matches one `type:name` pair. Node.js quotes names with special characters, which our names never contain. */
 const ALT_NAME = /([^:,"]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/gy;

@@ -22,7 +22,7 @@ import { clientId } from '../../../../src/base/ports/network.ts';
 import type { Logger } from '../../../../src/base/ports/telemetry.ts';
 import { withTuning } from '../../../../src/base/tuning.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
-import { closeServer, listen } from './http-fixture.ts';
+import { closeServer, listen, loopbackService } from './http-fixture.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
 import { pretendServersRemote } from './token-servers.ts';
@@ -40,7 +40,7 @@ async function start(
 ): Promise<Started> {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
-  const raft = raftService({ inbound: handler }, options);
+  const raft = loopbackService({ inbound: handler }, options);
   const server = makeServer(raft);
   t.after(async () => {
     await raft.close();

@@ -7,9 +7,8 @@ import { promisify } from 'node:util';
 import { bulkRequest, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
-import { raftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { IndeterminateError } from '../../../../src/base/errors.ts';
-import { listen, serve } from './http-fixture.ts';
+import { listen, loopbackService, serve } from './http-fixture.ts';
 import { call, GOOD_HEADERS, requestStream } from './raw-http.ts';
 
 test('leaves no timer or socket that keeps the process alive after close', async () => {
@@ -23,7 +22,7 @@ test('closes the service and the server while a snapshot installation hangs', as
   const installing = Promise.withResolvers<void>();
   inbound.onRequest = () => installing.resolve();
   const stopping = new AbortController();
-  const service = raftService({ inbound, shutdownSignal: stopping.signal });
+  const service = loopbackService({ inbound, shutdownSignal: stopping.signal });
   const server = createServer(service);
   const peer = { nodeId: 2, addr: await listen(server), instanceId: 'instance-2' };
   const network = new HttpNetwork();

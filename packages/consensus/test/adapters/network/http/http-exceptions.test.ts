@@ -5,12 +5,12 @@ import { describe, type TestContext, test } from 'node:test';
 import { heartbeat, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
-import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
-import { closeServer, listen, serve } from './http-fixture.ts';
+import type { RaftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import { closeServer, listen, loopbackService, serve } from './http-fixture.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 
 async function startApp(t: TestContext, app: (raft: RaftService) => RequestListener): Promise<string> {
-  const raft = raftService({ inbound: new RecordingHandler(2) });
+  const raft = loopbackService({ inbound: new RecordingHandler(2) });
   const server = createServer(app(raft));
   t.after(async () => {
     await raft.close();

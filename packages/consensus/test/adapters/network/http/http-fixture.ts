@@ -61,12 +61,20 @@ export interface Served {
   close(): Promise<void>;
 }
 
+/** A `raftService` that needs no credential on loopback, unless the options have one. */
+export function loopbackService(
+  target: Parameters<typeof raftService>[0],
+  options: RaftServiceOptions = {},
+): RaftService {
+  return raftService(target, { allowUnauthenticatedLoopback: true, ...options });
+}
+
 /** Serves a node's service on a new server. */
 export async function serve(
   inbound: InboundHandler,
   { port = 0, ...options }: RaftServiceOptions & { readonly port?: number } = {},
 ): Promise<Served> {
-  const service = raftService({ inbound }, options);
+  const service = loopbackService({ inbound }, options);
   const server = createServer(service);
   const addr = await listen(server, port);
   return {

@@ -10,10 +10,9 @@ import {
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../../src/adapters/network/http/options.ts';
-import { raftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { CREDENTIAL_CHECK_MS } from '../../../../src/adapters/network/http/tls.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
-import { closeServer, listen, serve } from './http-fixture.ts';
+import { closeServer, listen, loopbackService, serve } from './http-fixture.ts';
 import { makeCertificate } from './self-signed.ts';
 
 const server = makeCertificate('server');
@@ -22,7 +21,7 @@ const client = makeCertificate('client');
 async function serveTls(t: TestContext, options: ServerOptions): Promise<{ addr: string; handler: RecordingHandler }> {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
-  const service = raftService({ inbound: handler });
+  const service = loopbackService({ inbound: handler });
   const tlsServer = createServer(options, service);
   const addr = await listen(tlsServer);
   t.after(async () => {

@@ -8,9 +8,9 @@ import { heartbeat, RecordingEvents } from '../../../../../testing/src/conforman
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import type { RaftServiceOptions } from '../../../../src/adapters/network/http/options.ts';
-import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import type { RaftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { ROUTES } from '../../../../src/adapters/network/http/wire.ts';
-import { closeServer, listen, serve } from './http-fixture.ts';
+import { closeServer, listen, loopbackService, serve } from './http-fixture.ts';
 import { GOOD_HEADERS, requestStream, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
 
@@ -25,7 +25,7 @@ interface Started {
 async function startApp(t: TestContext, options: RaftServiceOptions = {}): Promise<Started> {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
-  const raft = raftService({ inbound: handler }, options);
+  const raft = loopbackService({ inbound: handler }, options);
   const server = createServer((request, response) => {
     if (raft.handles(request)) {
       raft(request, response);
@@ -102,7 +102,7 @@ describe('upgrades', () => {
 
   test('that no listener claims are served as plain requests on a TLS server', async (t) => {
     const certificate = makeCertificate('x');
-    const raft = raftService({ inbound: new RecordingHandler(2) });
+    const raft = loopbackService({ inbound: new RecordingHandler(2) });
     const server = createTlsServer(certificate, (request, response) => {
       void echo(request).then((text) => response.end(text));
     });
@@ -144,7 +144,7 @@ describe('upgrades', () => {
 
   test('are not taken from a service by a closed one on the same server', async (t) => {
     const { addr, server, raft } = await startApp(t);
-    const closed = raftService({ inbound: new RecordingHandler(2) });
+    const closed = loopbackService({ inbound: new RecordingHandler(2) });
     await closed.close();
     closed.attach(server);
     raft.attach(server);
@@ -154,8 +154,8 @@ describe('upgrades', () => {
   test('are routed to the right service when two share a server', async (t) => {
     const [two, three] = [new RecordingHandler(2), new RecordingHandler(3)];
     const services = [
-      raftService({ inbound: two }, { prefix: '/a' }),
-      raftService({ inbound: three }, { prefix: '/b' }),
+      loopbackService({ inbound: two }, { prefix: '/a' }),
+      loopbackService({ inbound: three }, { prefix: '/b' }),
     ];
     const server = createServer((request, response) => {
       const service = services.find((candidate) => candidate.handles(request));
@@ -224,7 +224,7 @@ describe('upgrades', () => {
     const shutdown = new AbortController();
     const handler = new RecordingHandler(2);
     handler.onMessage = ({ message, reply }) => reply(message);
-    const raft = raftService({ inbound: handler, shutdownSignal: shutdown.signal });
+    const raft = loopbackService({ inbound: handler, shutdownSignal: shutdown.signal });
     const server = createServer(raft);
     const addr = await listen(server);
     await sendHeartbeat(t, addr);

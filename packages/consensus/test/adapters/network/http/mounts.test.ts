@@ -16,9 +16,9 @@ import {
 } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
-import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import type { RaftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import type { Message } from '../../../../src/core/message.ts';
-import { closeServer, listen } from './http-fixture.ts';
+import { closeServer, listen, loopbackService } from './http-fixture.ts';
 
 /** An application that mounts the service next to its own `/hello` route. */
 interface Mounted {
@@ -105,7 +105,7 @@ for (const [name, mount] of Object.entries(MOUNTS)) {
       const handler = new RecordingHandler(2);
       handler.onMessage = ({ message, reply }) => reply(message);
       // The clock is stopped, because the sender opens a second stream if a large frame takes over 100 ms to arrive.
-      const raft = raftService({ inbound: handler }, { clock: { nowMs: () => 0 } });
+      const raft = loopbackService({ inbound: handler }, { clock: { nowMs: () => 0 } });
       const { addr, close } = await mount(raft);
       const network = new HttpNetwork();
       t.after(async () => {
@@ -139,7 +139,7 @@ test('Fastify closes while peers are connected, when the node is shut down in pr
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
   const shutdown = new AbortController();
-  const raft = raftService({ inbound: handler, shutdownSignal: shutdown.signal });
+  const raft = loopbackService({ inbound: handler, shutdownSignal: shutdown.signal });
   const app = fastify();
   app.addHook('onRequest', (request, reply) => {
     reply.hijack();

@@ -10,8 +10,8 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
-import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
-import { closeServer, listen } from './http-fixture.ts';
+import type { RaftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import { closeServer, listen, loopbackService } from './http-fixture.ts';
 
 interface App {
   readonly addr: string;
@@ -76,7 +76,7 @@ describe('an application with its own WebSocket server', () => {
     test(`shares the port with the peers (${name})`, async (t) => {
       const handler = new RecordingHandler(2);
       handler.onMessage = ({ message, reply }) => reply(message);
-      const raft = raftService({ inbound: handler });
+      const raft = loopbackService({ inbound: handler });
       const { addr, close } = await start(raft);
       const network = new HttpNetwork();
       await network.open(new RecordingHandler(1));
