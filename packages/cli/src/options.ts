@@ -1,6 +1,6 @@
 /** Value parsers for commander, and options that several commands share. */
 import { InvalidArgumentError, Option } from 'commander';
-import { splitList, strayWhiteSpaceProblem } from 'zlayer-consensus/toolkit';
+import { pathProblem, splitList } from 'zlayer-consensus/toolkit';
 
 /** An invalid command line that commander cannot detect, such as a missing combination of options. */
 export class UsageError extends Error {
@@ -23,7 +23,7 @@ export function parseText(value: string): string {
 
 /** Parses the path of a file or folder that the command may create. */
 export function parseNewPath(value: string): string {
-  const problem = strayWhiteSpaceProblem(parseText(value));
+  const problem = pathProblem(parseText(value));
   if (problem !== null) {
     throw new InvalidArgumentError(`It ${problem}.`);
   }

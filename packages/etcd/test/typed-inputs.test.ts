@@ -53,6 +53,13 @@ test('a blank variable is unset, and an unknown one is reported unless Kubernete
   assert.deepEqual([options, withoutEffect], [{}, ['ETCD_DATADIR', 'etcd_name']]);
 });
 
+test('a variable with a byte order mark or in lower case is refused, and so is an unexpanded directory', () => {
+  for (const name of ['\ufeffETCD_DATA_DIR', 'etcd_name', '\ufeffETCD_CIPHER_SUITES']) {
+    assert.throws(() => readFlags([], { [name]: 'a' }), /is not spelled ETCD_/);
+  }
+  assert.throws(() => checkWhiteSpace({ dataDir: '$(DISK)/etcd' }), /dataDir.*not expanded/s);
+});
+
 test('the Helm chart sets no variable that would be reported', () => {
   const chart = readFileSync(new URL('../../../deploy/chart/templates/_products.tpl', import.meta.url), 'utf8');
   const environment = Object.fromEntries((chart.match(/\b(ETCD|ZLAYER)_\w+/g) ?? []).map((name) => [name, '']));

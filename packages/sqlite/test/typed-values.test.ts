@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { S3Client } from '@aws-sdk/client-s3';
 import { Command } from 'commander';
+import { s3Store } from '../src/backup/s3.ts';
 import { parseTime } from '../src/cli/arguments.ts';
 import { runCli } from '../src/cli/run-cli.ts';
 import { addServeCommand } from '../src/cli/serve.ts';
@@ -14,7 +16,17 @@ const PATHS = ['DIRECTORY', 'CLUSTER_STATE_FILE', 'FROM', 'MIGRATIONS', 'TLS_CA_
 const TOKENS = ['PEER', 'MONITOR', 'READ', 'WRITE', 'ADMIN', 'MIGRATION'].map((name) => `${name}_TOKEN`);
 const SWITCHES = ['DOUBLE_QUOTED_STRINGS', 'ALLOW_UNSAFE_TRANSACTIONS'];
 const LIMITS = ['STATEMENT', 'IDLE', 'TRANSACTION'].map((name) => `${name}_LIMIT_MS`);
-const MISTYPED_PATHS = ['s3:/backups/shop', 's3:bucket', 'file:backups', '~/backups', '"backups"', 'backups\r', ' a'];
+const MISTYPED_PATHS = [
+  's3:/backups/shop',
+  's3:bucket',
+  'file:backups',
+  '~/backups',
+  '"backups"',
+  'backups\r',
+  ' a',
+  '$DISK/a',
+  'a # b',
+];
 
 /** The other variables, each with a text and its value. */
 const VALUES: readonly (readonly [name: string, text: string, value: unknown])[] = [
@@ -99,7 +111,7 @@ test('a switch without a value is on, whatever its variable says', (t) => {
 });
 
 test('serve reports unknown variables, but not those of a Kubernetes service, and refuses an empty token', async (t) => {
-  const unknown = ['ZLAYER_SQLITE_BACKUP_URL', 'zlayer_sqlite_id'];
+  const unknown = ['ZLAYER_SQLITE_BACKUP_URL', 'zlayer_sqlite_ids'];
   for (const token of TOKENS) {
     setVariables(t, {
       ...Object.fromEntries(unknown.map((name) => [name, 'a'])),
@@ -112,6 +124,32 @@ test('serve reports unknown variables, but not those of a Kubernetes service, an
     assert.deepEqual(output.match(/\w+(?= is unknown)/g), unknown);
     assert.match(output, new RegExp(`ZLAYER_SQLITE_${token} is empty.*exit 1`, 's'));
   }
+});
+
+test('serve refuses a variable with a byte order mark, and one that was not expanded', async (t) => {
+  for (const [name, value, reason] of [
+    ['\ufeffZLAYER_SQLITE_DIRECTORY', 'ledger', /is not spelled ZLAYER_SQLITE_DIRECTORY.*byte order mark/],
+    ['ZLAYER_SQLITE_BACKUP', 's3://bucket/$STAGE/ledger', /ZLAYER_SQLITE_BACKUP' is invalid.*not expanded/],
+  ] as const) {
+    setVariables(t, { [name]: value });
+    assert.match(await run('serve', '--sql-address', '0.0.0.0:1'), reason);
+  }
+});
+
+test('an S3 store writes nothing under a prefix with a variable', async () => {
+  const store = s3Store(new S3Client({ region: 'none', endpoint: 'http://127.0.0.1:1' }), {
+    bucket: 'a',
+    prefix: 'b/$STAGE',
+  });
+  await assert.rejects(store.put('key', new Uint8Array()), /the prefix .* not expanded/);
+});
+
+test('tls: undefined is refused if the port for SQL is not on loopback', async (t) => {
+  const options = { tls: undefined, authToken: 'the-cluster-secret', remote: { address: 'db.invalid:8080' } };
+  await assert.rejects(openAlone(t, options), {
+    code: 'CONFIG',
+    message: /db.invalid:8080 would be served in clear text/,
+  });
 });
 
 test('the chart and the guide use only known variables', async (t) => {

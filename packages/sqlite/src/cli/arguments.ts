@@ -3,8 +3,7 @@
  * around a value is ignored, except in a path, where it may belong to the name.
  */
 import { InvalidArgumentError } from 'commander';
-import { isError, splitList } from 'zlayer-consensus/toolkit';
-import { pathProblem } from '../file/typed-path.ts';
+import { isError, nameProblem, pathProblem, splitList } from 'zlayer-consensus/toolkit';
 
 /** Matches an ISO 8601 time. The time zone is required, because an operator can easily assume the wrong local zone. */
 const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:Z|UTC|([+-]\d\d)(?::?(\d\d))?)$/i;
@@ -33,6 +32,16 @@ export function parsePath(text: string): string {
 /** A store is a path, or a URL of S3. */
 export function parseStore(text: string): string {
   return /^\s*s3:\/\//i.test(text) ? text.trim().replace(/^S/, 's') : parsePath(text);
+}
+
+/** Like `parseStore`, for a store that will be written. */
+export function parseNewStore(text: string): string {
+  const store = parseStore(text);
+  const [problem] = store.startsWith('s3://') ? store.split('/').flatMap((name) => nameProblem(name) ?? []) : [];
+  if (problem !== undefined) {
+    throw new InvalidArgumentError(`The path ${problem}.`);
+  }
+  return store;
 }
 
 export function parseHostAndPort(text: string): string {

@@ -22,7 +22,7 @@ import { systemClock, systemRandom, systemTimers } from '../../base/system/syste
 import { BOOLEAN, DURATION, type OptionRules } from '../../base/validation.ts';
 import { LOCK_PREFIX, storageFailure } from './file-io.ts';
 import { fileId, isTransient, retryTransient, systemFileSystem } from './system-file-system.ts';
-import { strayWhiteSpaceProblem } from './typed-path.ts';
+import { pathProblem } from './typed-path.ts';
 
 /** Concurrent contenders may all back off, so each makes this many attempts, after random delays of up to `RETRY_MS`. */
 const ATTEMPTS_MIN = 3;
@@ -72,7 +72,7 @@ export interface DirectoryLock {
 /**
  * Creates the directory if it is missing, and locks it. `signal` aborts the wait; the call rejects with its reason.
  * @throws StorageError if the directory is in use, cannot be locked or written, or is on a network file system; also
- * if it is missing, and its name begins or ends with white space
+ * if it is missing, and its path is a mistake, such as an unexpanded variable
  */
 export async function lockDirectory(
   path: string,
@@ -84,7 +84,7 @@ export async function lockDirectory(
   const directory = resolve(path);
   const deadlineMs = systemClock.nowMs() + lockTimeoutMs;
   try {
-    const problem = strayWhiteSpaceProblem(directory);
+    const problem = pathProblem(path);
     if (problem !== null) {
       throw new StorageError(`the path of the directory ${problem}`);
     }

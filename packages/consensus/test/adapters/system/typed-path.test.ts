@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict';
+import { mkdirSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
+import { pathProblem } from '../../../src/adapters/system/typed-path.ts';
+import { startNode } from '../../../src/index.ts';
+import { backupInto, startBackups } from '../../../src/offline/index.ts';
+
+const UNEXPANDED = [`\${DISK}`, '$DISK', '$disk', 'node-$ID', '$(POD_NAME)', '%APPDATA%', '{{disk}}'];
+
+test('a name with a variable or a comment is a mistake, unless it exists', (t) => {
+  const root = temporaryDirectory(t);
+  for (const name of [...UNEXPANDED, 'data # the disk']) {
+    assert.match(String(pathProblem(join(root, name, 'ledger'))), /has a (variable|comment) that was not/, name);
+    mkdirSync(join(root, name), { recursive: true });
+    assert.equal(pathProblem(join(root, name, 'ledger')), null, name);
+  }
+  for (const name of ['C$', 'costs in $', '$5', 'node#1', '%C3%A9', '100%', 'a~b', '127.0.0.1:9000']) {
+    assert.equal(pathProblem(name), null, name);
+  }
+});
+
+test('neither a node nor its backups create such a path', async (t) => {
+  const root = temporaryDirectory(t);
+  const folder = join(root, '$DISK', 'ledger');
+  const address = '127.0.0.1:1';
+  const options = { id: 1, address, peers: [address], initialState: () => ({}), apply: () => null };
+  await assert.rejects(startNode({ ...options, directory: folder }), /not expanded/);
+  await assert.rejects(startNode({ ...options, directory: '~/ledger' }), /begins with ~/);
+  await assert.rejects(backupInto({ directory: root, folder, minIndex: 1, clusterId: 'a' }), /not expanded/);
+  assert.throws(() => startBackups(Object({}), { directory: root, folder, keepCount: 1 }), /not expanded/);
+  assert.deepEqual(readdirSync(root), []);
+});
