@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { PART_BYTES } from '../src/backup/protocol.ts';
 import { backupGroups } from '../src/client/backup-groups.ts';
 import { restoreGroups } from '../src/client/restore-groups.ts';
+import { NoGroupError } from '../src/replicas/errors.ts';
 import { Repair } from '../src/upkeep/repair.ts';
 import { addHost, hostsOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
 
@@ -166,4 +167,22 @@ test('a forced backup fails if the remaining replica has never received anything
   await hosts.advance(10_000);
   const options = { directory, kind: 'list', key: '0', force: true };
   await assert.rejects(hosts.run(backupGroups(hosts.connectForBackups([3]), options)), { code: 'NO_REPLICA' });
+});
+
+test('a backup without a quorum fails for a listed group that another host lacks, which an ordinary one skips', async () => {
+  const hosts = await startWithGroups(2);
+  const connect = (): ReturnType<typeof hosts.connectForBackups> => {
+    const deps = hosts.connectForBackups([1]);
+    const operate: typeof deps.operate = (operation, args, deadline) =>
+      Object(args).key === '1'
+        ? Promise.reject(new NoGroupError('it is missing'))
+        : deps.operate(operation, args, deadline);
+    return { ...deps, operate };
+  };
+  for (const source of [{ force: true }, { host: 1 }, { force: true, kind: 'list' }]) {
+    const backup = backupGroups(connect(), { directory, ...source });
+    await assert.rejects(hosts.run(backup), /1 of 2 groups could not be backed up.*it is missing/);
+  }
+  assert.equal((await hosts.run(backupGroups(connect(), { directory }))).groupCount, 1);
+  await assert.rejects(backupGroups(connect(), { directory: '/$DISK' }), /not expanded/);
 });
