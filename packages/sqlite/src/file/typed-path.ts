@@ -1,1 +1,0 @@
-export { checkPath, pathProblem } from 'zlayer-consensus/toolkit';
