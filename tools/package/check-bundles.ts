@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { buildSync } from 'esbuild';
 import { publishedWorkspaces, ROOT } from './workspaces.ts';
 
-const BUNDLED = ['zlayer-consensus', 'zlayer-sqlite'];
+const BUNDLED = ['zlayer-consensus', 'zlayer-sqlite', 'zlayer-coordination', 'zlayer-etcd'];
 
 const INVALID_CALL = `import { resolveConfig } from 'zlayer-consensus';
 try { resolveConfig({ heartbeatIntervalMs: -1 }); } catch (error) { console.log(error.stack); }`;

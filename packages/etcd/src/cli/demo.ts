@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const EXTENSION = import.meta.filename.endsWith('.ts') ? '.ts' : '.js';
-const PROGRAM = fileURLToPath(new URL(`./main${EXTENSION}`, import.meta.url));
+// The path also holds in the bundle, which may have this module in `dist/chunks`.
+const PROGRAM = fileURLToPath(new URL(`../cli/main${EXTENSION}`, import.meta.url));
 
 /** The ports of etcd's own local cluster example. */
 const MEMBERS = [
