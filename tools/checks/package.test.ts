@@ -7,9 +7,11 @@ import manifest from '../../package.json' with { type: 'json' };
 interface Manifest {
   readonly name: string;
   readonly version: string;
+  readonly private?: boolean;
   readonly engines?: { readonly node: string };
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly peerDependencies?: Readonly<Record<string, string>>;
+  readonly peerDependenciesMeta?: Readonly<Record<string, { readonly optional?: boolean }>>;
   readonly exports?: Readonly<Record<string, string | Readonly<Record<string, string>>>>;
 }
 
@@ -51,6 +53,15 @@ describe('the packages', () => {
         assert.deepEqual(Object.keys(target), ['zlayer-source', 'types', 'default']);
       });
     }
+  }
+});
+
+test('no published package makes a package manager fetch one of our names', () => {
+  for (const { manifest: published } of packages.filter((each) => each.manifest.private !== true)) {
+    const { name, dependencies = {}, peerDependencies = {}, peerDependenciesMeta } = published;
+    const required = Object.keys(peerDependencies).filter((peer) => !peerDependenciesMeta?.[peer]?.optional);
+    const fetched = [...Object.keys(dependencies), ...required].filter((key) => key.startsWith('zlayer'));
+    assert.deepEqual(fetched, [], name);
   }
 });
 

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
+import { nameTarballsOfPeers } from './peer-imports.ts';
 import { LIBRARY, type Manifest, ROOT, readManifest, type Workspace } from './workspaces.ts';
 
 /** The default destination. Git ignores it. */
@@ -38,6 +39,7 @@ export function withAssembled(workspaces: readonly Workspace[], use: (stage: str
     for (const [position, workspace] of workspaces.entries()) {
       const folder = join(stage, workspace.manifest.name);
       copyFiles(workspace, folder);
+      nameTarballsOfPeers(folder, workspace.manifest);
       writeFileSync(join(folder, 'package.json'), `${manifests[position]}\n`);
     }
     for (const path of globSync(['*/*.md', `${LIBRARY}/docs/**/*.md`, `${LIBRARY}/examples/*.md`], { cwd: stage })) {
