@@ -4,13 +4,21 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { SOURCE_FLAGS } from '../../../test/support/source-flags.ts';
 
-/** Imports a module in a new process, which fails if that loads a native addon. */
-function importWithoutAddons(specifier: string): Promise<unknown> {
-  const program = `await import(${JSON.stringify(import.meta.resolve(specifier))})`;
-  return promisify(execFile)(process.execPath, [...SOURCE_FLAGS, '--no-addons', '--input-type=module', '-e', program]);
+/** Imports a module in a new process that can load no native addon, and returns the specifiers that it has resolved. */
+async function importsOf(specifier: string): Promise<string[]> {
+  const program = `const specifiers = [];
+    process.getBuiltinModule('node:module').registerHooks({
+      resolve: (specifier, context, next) => (specifiers.push(specifier), next(specifier, context)),
+    });
+    await import(${JSON.stringify(import.meta.resolve(specifier))});
+    console.log(JSON.stringify(specifiers));`;
+  const flags = [...SOURCE_FLAGS, '--no-addons', '--input-type=module', '-e', program];
+  return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
 }
 
-test('a process that only has a client needs no native addon', async () => {
-  await importWithoutAddons('zlayer-coordination');
-  await assert.rejects(importWithoutAddons('zlayer-coordination/store'));
+test('a process that only has a client loads no store and no native addon', async () => {
+  const STORES = ['zlayer-consensus-lmdb', 'sorted-btree'];
+  const [client, store] = await Promise.all(['zlayer-coordination', 'zlayer-coordination/store'].map(importsOf));
+  const storesIn = (specifiers: string[] = []): string[] => STORES.filter((name) => specifiers.includes(name));
+  assert.deepEqual([storesIn(client), storesIn(store)], [[], STORES]);
 });
