@@ -9,7 +9,7 @@ import { program } from 'commander';
 import { DemoCluster } from './demo/cluster.ts';
 import { memorySmoke } from './demo/memory-smoke.ts';
 import { smoke } from './demo/smoke.ts';
-import { printInstructions, restartExited, watch } from './demo/watch.ts';
+import { keepWriting, printInstructions, restartExited, watch } from './demo/watch.ts';
 
 const values = program
   .name('npm run demo --')
@@ -70,6 +70,6 @@ async function runUntilInterrupted(): Promise<void> {
   process.once('SIGTERM', () => interrupted.abort());
   await printInstructions(cluster, directory, print);
   const restarting = directory === null ? null : restartExited(cluster, print, interrupted.signal);
-  await Promise.all([watch(cluster, print, interrupted.signal), restarting]);
+  await Promise.all([watch(cluster, print, interrupted.signal), keepWriting(cluster, interrupted.signal), restarting]);
   print('stopping ...');
 }

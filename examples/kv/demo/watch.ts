@@ -8,6 +8,8 @@ const POLL_MS = 250;
 /** The delay before a killed node is restarted. */
 const RESTART_DELAY_MS = 3000;
 
+const WRITE_INTERVAL_MS = 200;
+
 /** Prints the nodes and commands to copy. */
 export async function printInstructions(
   cluster: DemoCluster,
@@ -20,7 +22,7 @@ export async function printInstructions(
   for (const { id, client, pid } of cluster.nodes) {
     print(`  node ${id}  ${client.url}  pid ${pid}  ${id === leader.id ? 'leader' : 'follower'}`);
   }
-  print(`\nOpen ${other.client.url}/raft/ui, and try in another terminal:\n`);
+  print(`\nOpen ${other.client.url}/raft/ui. The demo keeps writing the key "clock". Try in another terminal:\n`);
   const commands = [
     [`curl -X PUT ${follower.client.url}/kv/hello -d '"world"'`, 'write through a follower'],
     [`curl ${other.client.url}/kv/hello`, 'read it elsewhere, linearizably'],
@@ -53,6 +55,16 @@ export async function restartExited(
     if (missing === undefined || signal.aborted) continue;
     const { pid } = await cluster.start(missing);
     print(`${clockTime()}  node ${missing} is back with its data, pid ${pid}`);
+  }
+}
+
+/** Writes a few times per second until the signal aborts, so that the dashboard has something to chart. */
+export async function keepWriting(cluster: DemoCluster, signal: AbortSignal): Promise<void> {
+  for (let count = 0; !signal.aborted; count += 1) {
+    const { nodes } = cluster;
+    // A write fails or waits while its node is down, or there is no leader. `watch` reports that.
+    nodes[count % nodes.length]?.client.set('clock', clockTime()).catch(() => undefined);
+    await delay(WRITE_INTERVAL_MS, undefined, { signal }).catch(() => undefined);
   }
 }
 

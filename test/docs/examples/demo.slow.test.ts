@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { NodeProcess } from '../../support/node-process.ts';
+import { until } from '../../support/until.ts';
 
 const DEMO = 'examples/kv/demo.ts';
 const STAY = ['--stay', '--keys', '100'];
@@ -75,6 +76,9 @@ test('the demo stays up, restarts a killed node, stops its processes on SIGINT, 
   await fetch(url, { method: 'PUT', body: '"world"' });
   const [dashboard = ''] = /http:\S+\/raft\/ui/.exec(demo.stdout) ?? [];
   assert.match(await (await fetch(dashboard)).text(), /<html/);
+  const clock = async (): Promise<string> => await (await fetch(url.replace('hello', 'clock'))).text();
+  const seen = new Set<string>();
+  await until(async () => seen.add(await clock()).size > 2, 'further writes');
   process.kill(Number(pids[0]), 'SIGKILL');
   pids[0] = Number((await demo.nextLine(/ {2}node 1 is back with its data/)).split(' ').at(-1));
   await interrupt(demo);
