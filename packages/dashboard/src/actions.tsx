@@ -11,7 +11,7 @@ export interface Action {
   /** True if the action takes something away from the cluster. */
   readonly isDestructive?: true;
   readonly method: string;
-  readonly request: object;
+  readonly request: { readonly id?: number };
 }
 
 export function actionsOf(member: MemberStatus, status: ClusterStatus): readonly Action[] {
@@ -63,13 +63,48 @@ export function snapshotAction(nodeId: number): Action {
   };
 }
 
+export function leaderObstacle(id: number): string {
+  return `Node ${id} is now the leader. To remove it, first transfer the leadership to another node.`;
+}
+
+/**
+ * Returns the action with the consequence that it has now, because the cluster may change while its dialog is open.
+ * `isOffered` is false if the page no longer offers it. The consequence then says why.
+ */
+export function refreshed(
+  action: Action,
+  status: ClusterStatus,
+  isCurrent: boolean,
+): Omit<ConfirmationProps, 'onClose'> {
+  const { id } = action.request;
+  const withdrawn = (consequence: string) => ({ action: { ...action, consequence }, isOffered: false });
+  if (!isCurrent) {
+    return withdrawn('The status of the cluster is outdated, so the consequences are unknown.');
+  }
+  if (id === undefined) {
+    return { action, isOffered: true };
+  }
+  const member = status.members.find((each) => each.id === id);
+  if (member === undefined) {
+    return withdrawn(`Node ${id} is no longer a member.`);
+  }
+  if (id === status.leader?.id) {
+    return withdrawn(action.isDestructive ? leaderObstacle(id) : `Node ${id} is now the leader.`);
+  }
+  const offered = actionsOf(member, status).find(({ method }) => method === action.method);
+  return offered === undefined
+    ? withdrawn(`Node ${id} is now a ${member.role} in the state "${stateOf(member).label}".`)
+    : { action: offered, isOffered: true };
+}
+
 interface ConfirmationProps {
   readonly action: Action;
+  readonly isOffered: boolean;
   readonly onClose: (isConfirmed: boolean) => void;
 }
 
 /** The dialog that confirms an action. Cancel comes first and has the focus, so that Enter changes nothing. */
-export function Confirmation({ action, onClose }: ConfirmationProps) {
+export function Confirmation({ action, isOffered, onClose }: ConfirmationProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);
   return (
@@ -81,7 +116,12 @@ export function Confirmation({ action, onClose }: ConfirmationProps) {
           <button type="submit" value="no">
             Cancel
           </button>
-          <button type="submit" value="yes" class={action.isDestructive ? 'primary danger' : 'primary'}>
+          <button
+            type="submit"
+            value="yes"
+            disabled={!isOffered}
+            class={action.isDestructive ? 'primary danger' : 'primary'}
+          >
             {action.isDestructive ? action.title : action.button}
           </button>
         </div>

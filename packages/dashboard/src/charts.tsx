@@ -3,7 +3,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import type { ActivitySample } from 'zlayer-consensus/operations';
-import { formatCount, formatTime } from './format.ts';
+import { formatCount, formatRate, formatTime } from './format.ts';
 
 const HEIGHT_PX = 200;
 
@@ -25,20 +25,26 @@ export function Charts({ samples, nowMs, isCurrent }: ChartsProps) {
   const points = asSteps(inTimeOrder(isIdle ? [...samples, { ...last, atMs: nowMs }] : samples));
   const seconds = points.map(({ atMs }) => atMs / 1000);
   const latencyMs = last?.latencyP99Ms ?? null;
-  const rate = `${formatCount(Math.round(last?.entriesPerSecond ?? 0))} per second`;
+  const rate = `${formatRate(last?.entriesPerSecond ?? 0)} per second`;
   const latency = latencyMs === null ? 'no writes' : `99% within ${formatCount(latencyMs)} ms`;
+  const currentOr = (figure: string): string => {
+    if (!isCurrent) {
+      return 'outdated';
+    }
+    return last === undefined ? 'not measured yet' : figure;
+  };
   return (
     <div class="charts">
       <Chart
         title="Write rate"
-        current={isCurrent ? rate : 'outdated'}
+        current={currentOr(rate)}
         axis="Entries per second"
         colour="--accent"
         data={[seconds, points.map(({ entriesPerSecond }) => entriesPerSecond)]}
       />
       <Chart
         title="Write latency"
-        current={isCurrent ? latency : 'outdated'}
+        current={currentOr(latency)}
         axis="99th percentile (ms)"
         colour="--latency"
         data={[seconds, points.map(({ latencyP99Ms }) => latencyP99Ms)]}

@@ -1,13 +1,13 @@
 /** The commands of an application with their rates, failures and times, and the numbers of watches and keys. */
 import type { ClusterStatus } from 'zlayer-consensus/operations';
-import { type CommandRow, type Interval, rowsOf, slownessOf, WINDOW_MS } from './command-rates.ts';
+import { type CommandRow, type Interval, rowsOf, slownessOf, spanMsOf } from './command-rates.ts';
 import { formatCount, formatDuration, formatMs, formatRate, plural } from './format.ts';
 import { TableHead } from './table-head.tsx';
 
 const COLUMNS = ['Command', 'Recent mean', 'Per second', 'Calls', 'Rejected', 'Failed', 'Mean', 'Longest'];
 
 interface CommandsProps {
-  /** The status of the node that serves this page. */
+  /** The status of the node whose counters are shown. */
   readonly status: ClusterStatus;
   readonly intervals: readonly Interval[];
   readonly isCurrent: boolean;
@@ -18,14 +18,16 @@ export function Commands({ status: { usage, nodeId, isCatalogue }, intervals, is
     return null;
   }
   const { commands, watchCount, keyCount } = usage;
-  const rows = rowsOf(commands, isCurrent ? intervals : []);
+  const recent = isCurrent ? intervals : [];
+  const rows = rowsOf(commands, recent);
   const slowestMs = Math.max(...rows.map((row) => slownessOf(row) ?? 0));
   const node = `${isCatalogue ? 'host' : 'node'} ${nodeId}`;
   return (
-    <section aria-labelledby="commands">
+    <section aria-labelledby="commands" class={isCurrent ? '' : 'outdated'}>
       <div class="bar wraps">
-        <h2 id="commands">{isCatalogue ? `Commands in the replicas of ${node}` : 'Commands'}</h2>
+        <h2 id="commands">{isCatalogue ? `Commands in the replicas of ${node}` : `Commands on ${node}`}</h2>
         <p class="quiet">
+          {!isCurrent && 'outdated · '}
           {plural(watchCount, 'watch', 'watches')} on {node}
           {keyCount !== null && ` · ${plural(keyCount, 'idempotency key')}`}
         </p>
@@ -39,8 +41,8 @@ export function Commands({ status: { usage, nodeId, isCatalogue }, intervals, is
         </table>
       </div>
       <small>
-        The slowest first. Recent means and rates cover the last {formatDuration(WINDOW_MS)}, and the rest the time
-        since {node} started.
+        The slowest first. The counts cover the time since {node} started.
+        {recent.length > 0 && ` Recent means and rates cover the last ${formatDuration(spanMsOf(recent))}.`}
       </small>
     </section>
   );

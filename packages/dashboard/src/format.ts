@@ -14,7 +14,15 @@ export function nameIds(noun: string, ids: readonly number[]): string {
   return ids.length === 1 ? `${noun} ${ids[0]}` : `${noun}s ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)}`;
 }
 
+/** Says that a list is incomplete. */
+export function describeShare(listedCount: number, count: number): string {
+  return `Only ${formatCount(listedCount)} of ${formatCount(count)} are listed.`;
+}
+
 export function formatRate(rate: number): string {
+  if (rate > 0 && rate < 0.01) {
+    return '< 0.01';
+  }
   return rate < 10 ? rate.toLocaleString('en', { maximumSignificantDigits: 2 }) : formatCount(Math.round(rate));
 }
 

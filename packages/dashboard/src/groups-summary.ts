@@ -1,20 +1,22 @@
 /** Judges the health of the groups and their hosts. */
 import type { GroupsStatus, HostStatus } from 'zlayer-groups';
-import { formatCount, plural } from './format.ts';
+import { literal } from './advice.ts';
+import { formatCount, nameIds, plural } from './format.ts';
 import type { Level, Summary } from './summary.ts';
 
 /** @param status The status, or a sentence that explains why there is none. */
 export function summarizeGroups(status: GroupsStatus | string): Summary {
   if (typeof status === 'string') {
-    return { level: 'unknown', title: 'Groups: unknown', advice: status };
+    return { level: 'unknown', title: 'Groups: unknown', advice: literal(status) };
   }
   const { hosts, unavailableCount, underReplicatedCount, stuckCount, hasCatalogueLeader } = status;
   const findings = [
     status.restore ? describeRestore(status.restore) : false,
-    unavailableCount > 0 && `Calls to ${plural(unavailableCount, 'group')} fail without a quorum.`,
+    unavailableCount > 0 &&
+      `Calls to ${plural(unavailableCount, 'group')} fail without a quorum${nameUnavailable(status)}.`,
     (status.groups?.diverged.length ?? 0) > 0 && 'The states of some groups differ: stop any rollout, and see below.',
     underReplicatedCount > 0 && `Replicas are missing or differ in ${plural(underReplicatedCount, 'group')}.`,
-    ...hosts.filter(({ isReachable }) => !isReachable).map(describeAbsentHost),
+    ...describeAbsentHosts(status),
     hosts.some(({ load }) => load !== null && load.failedCount > 0) && "Replicas have failed: see their host's log.",
     !hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',
     status.needsCatalogueVoters && 'The catalogue has too few working voters to survive the failure of one.',
@@ -36,6 +38,29 @@ function verdictOf(status: GroupsStatus): readonly [Level, string] {
   return stuckCount > 0 ? ['risk', `${formatCount(stuckCount)} stuck`] : ['good', 'healthy'];
 }
 
+/** The number of groups that the summary names. The list of unhealthy groups has more. */
+const NAMED_MAX = 3;
+
+function nameUnavailable({ groups, unavailableCount }: GroupsStatus): string {
+  const named = (groups?.unhealthy ?? []).filter(({ reason }) => reason === 'no-quorum').slice(0, NAMED_MAX);
+  const names = literal(named.map(({ kind, key }) => `${kind}/${key}`).join(', '));
+  const more = unavailableCount > named.length ? ` and ${formatCount(unavailableCount - named.length)} more` : '';
+  return named.length === 0 ? '' : `: ${names}${more}`;
+}
+
+function describeAbsentHosts({ hosts, unavailableCount }: GroupsStatus): readonly string[] {
+  const absent = hosts.filter(({ isReachable }) => !isReachable);
+  if (unavailableCount === 0 || absent.length === 0) {
+    return absent.map(describeAbsentHost);
+  }
+  // A replica cannot move without a quorum of its group, so a removal would not finish.
+  const ids = absent.filter(({ address }) => address !== null).map(({ id }) => id);
+  const recovery = 'follow "Recovering a group" in docs/operations/groups.md';
+  return ids.length === 0
+    ? [`Their hosts were removed: ${recovery}.`]
+    : [`Restart ${nameIds('host', ids)}. If that is not possible, ${recovery} before you remove a host.`];
+}
+
 /** Follows "Adding, draining and replacing a host" in docs/operations/groups.md. */
 function describeAbsentHost({ id, address, isDraining, replicaCount }: HostStatus): string {
   const replicas = plural(replicaCount, 'replica');
@@ -52,7 +77,7 @@ function describeAbsentHost({ id, address, isDraining, replicaCount }: HostStatu
 }
 
 function describeRestore({ beganMs, kinds, replace }: NonNullable<GroupsStatus['restore']>): string {
-  const writes = kinds.length === 0 ? '' : `, and writes to ${kinds.join(', ')}`;
+  const writes = kinds.length === 0 ? '' : `, and writes to ${literal(kinds.join(', '))}`;
   const remedy = replace
     ? 'restore each key of its backup with --replace, and then run `zlayer-consensus groups abandon-restore`'
     : 'repeat it. If it cannot succeed, run `zlayer-consensus groups abandon-restore`';

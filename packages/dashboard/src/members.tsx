@@ -1,13 +1,14 @@
 /** The table of members, with their status and the available actions. */
 import { useEffect, useState } from 'preact/hooks';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
-import { type Action, actionsOf, Confirmation, snapshotAction } from './actions.tsx';
+import { type Action, actionsOf, Confirmation, leaderObstacle, refreshed, snapshotAction } from './actions.tsx';
+import { adviceOf } from './advice.ts';
 import { formatBytes, formatCount, formatDuration, plural } from './format.ts';
-import { Address, Prose, Reason } from './prose.tsx';
+import { Address, Reason } from './prose.tsx';
 import { describeUnreachable } from './removal.ts';
 import { stateOf } from './summary.ts';
 import { TableHead } from './table-head.tsx';
-import { act } from './updates.ts';
+import { act, readLeaderId } from './updates.ts';
 
 interface MembersProps {
   readonly status: ClusterStatus;
@@ -35,20 +36,15 @@ function useOutcome(token: string | null) {
     const timer = outcome?.stage === 'done' ? setTimeout(dismiss, DONE_MS) : undefined;
     return () => clearTimeout(timer);
   }, [outcome]);
-  const run = async ({ title, method, request }: Action): Promise<void> => {
+  const run = async ({ title, method, request, isDestructive }: Action): Promise<void> => {
     setOutcome({ stage: 'running', text: `${title} …` });
-    const problem = await act(token, method, request);
+    // The status in the dialog may have been a second old.
+    const leaderId = isDestructive ? await readLeaderId(token) : null;
+    const problem = leaderId === request.id ? leaderObstacle(leaderId) : await act(token, method, request);
     const done: Outcome = { stage: 'done', text: `Done: ${title.toLowerCase()}` };
     setOutcome(problem === null ? done : { stage: 'failed', text: `${title}: ${problem}` });
   };
   return { outcome, run, dismiss };
-}
-
-/** Returns the action with the consequence that it has now, because members may fail while its dialog is open. */
-function refreshed(action: Action, status: ClusterStatus): Action {
-  return (
-    status.members.flatMap((member) => actionsOf(member, status)).find(({ title }) => title === action.title) ?? action
-  );
 }
 
 export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersProps) {
@@ -73,7 +69,7 @@ export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersP
       </div>
       <div class="bar outcome">
         <p role="status" class={outcome?.stage === 'failed' ? 'bad' : 'quiet'}>
-          {outcome !== null && <Prose text={outcome.text} />}
+          {outcome?.text}
         </p>
         {outcome?.stage === 'failed' && (
           <button type="button" onClick={dismiss}>
@@ -96,7 +92,7 @@ export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersP
           ))}
         </table>
       </div>
-      {asked !== null && <Confirmation action={refreshed(asked, status)} onClose={onClose} />}
+      {asked !== null && <Confirmation {...refreshed(asked, status, onAsk !== null)} onClose={onClose} />}
     </section>
   );
 }
@@ -113,8 +109,8 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
   const isLeader = id === status.leader?.id;
   const reasons =
     name === 'unreachable'
-      ? [{ code: 'UNREACHABLE', message: describeUnreachable(member, status) }]
-      : (details?.reasons ?? []);
+      ? [{ code: 'UNREACHABLE', advice: describeUnreachable(member, status) }]
+      : (details?.reasons ?? []).map((reason) => ({ code: reason.code, advice: adviceOf(reason) }));
   return (
     <tbody>
       <tr>
@@ -128,7 +124,9 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
           </span>
           {name === 'unreachable' && (
             <small>
-              {contactAgeMs === null ? `from node ${status.nodeId}` : `for ${formatDuration(contactAgeMs)}`}
+              {contactAgeMs === null
+                ? `from node ${status.nodeId}`
+                : `for at least ${formatDuration(1000 * Math.floor(contactAgeMs / 1000))}`}
             </small>
           )}
           {name === 'installing' && (

@@ -1,28 +1,44 @@
 /** Text that contains commands or addresses, whose form depends on how the browser has reached the node. */
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import { completeCommand, linkTo, type Site } from './site.ts';
+import { partsOf } from './advice.ts';
+import { completeCommand, lackOf, linkTo, type Site } from './site.ts';
 
-export const SiteContext = createContext<Site>({ page: location, address: '', isTls: false, hasToken: false });
+export const SiteContext = createContext<Site>({
+  page: location,
+  address: '',
+  isTls: false,
+  hasToken: false,
+  role: null,
+});
 
-/** Shows a message. Its parts between backticks become commands that can be copied. */
+/** Shows advice (see `advice.ts`), with commands that can be copied. */
 export function Prose({ text }: { readonly text: string }) {
   const site = useContext(SiteContext);
-  const parts = text.split(/`([^`]+)`/);
+  const shown = partsOf(text).map((part, at) =>
+    part.isCommand ? <CommandLine key={at} text={completeCommand(site, part.text)} /> : part.text,
+  );
+  return <>{shown}</>;
+}
+
+/**
+ * Shows a command, and what the viewer lacks to run it. Each word is a box, so that a line does not break at the hyphens of
+ * a flag.
+ */
+export function CommandLine({ text }: { readonly text: string }) {
+  const lack = lackOf(useContext(SiteContext), text);
   return (
-    <>{parts.map((part, at) => (at % 2 === 0 ? part : <CommandLine key={at} text={completeCommand(site, part)} />))}</>
+    <>
+      <kbd>{text.split(/( )/).map((word, at) => (word === ' ' ? word : <span key={at}>{word}</span>))}</kbd>
+      {lack !== null && ` (${lack})`}
+    </>
   );
 }
 
-/** Shows a command. Each word is a box, so that a line does not break at the hyphens of a flag. */
-export function CommandLine({ text }: { readonly text: string }) {
-  return <kbd>{text.split(/( )/).map((word, at) => (word === ' ' ? word : <span key={at}>{word}</span>))}</kbd>;
-}
-
-export function Reason({ code, message }: { readonly code: string; readonly message: string }) {
+export function Reason({ code, advice }: { readonly code: string; readonly advice: string }) {
   return (
     <p class="reason">
-      <code>{code}</code> <Prose text={message} />
+      <code>{code}</code> <Prose text={advice} />
     </p>
   );
 }

@@ -1,5 +1,6 @@
 /** Explains the removal of a member: what it does to the quorum, and when to choose it. */
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
+import { literal } from './advice.ts';
 import { nameIds, plural } from './format.ts';
 
 /** Describes the voters that would be left. As in `faultTolerance`, only those that the cluster can rely on count. */
@@ -37,13 +38,14 @@ function clause(members: readonly MemberStatus[], state: string): readonly strin
 /** Returns the cause and the remedy for a member that cannot report a reason itself. */
 export function describeUnreachable({ id, connectionError }: MemberStatus, status: ClusterStatus): string {
   const cause = connectionError ?? `node ${id} does not respond, although no connection has failed`;
-  const advice = `${cause}. Start its process, or read its log if it is running.`;
+  const advice = `${literal(cause)}. Start its process, or read its log if it is running.`;
   // Removing a member needs a quorum. Without one, the summary has the advice.
   const hasQuorum = status.faultTolerance !== null && status.faultTolerance >= 0;
   if (!hasQuorum) {
     return advice;
   }
+  // Whether a host can be removed depends on its groups.
   return status.isCatalogue
-    ? `${advice} If it will not return, add a new host, and then run \`zlayer-consensus groups remove --id ${id}\`.`
+    ? `${advice} If it will not return, follow the advice on the groups above.`
     : `${advice} If its data is lost, replace it, beginning with \`zlayer-consensus remove --id ${id}\`.`;
 }

@@ -1,4 +1,5 @@
 /** Derives links and command lines from the way in which the browser has reached the node. */
+import type { StatusUpdate } from 'zlayer-consensus/operations';
 
 export interface Site {
   /** The URL of this page. */
@@ -8,6 +9,8 @@ export interface Site {
   /** True if that node uses TLS. */
   readonly isTls: boolean;
   readonly hasToken: boolean;
+  /** The role of the viewer's credential; `null` if the node has asked for none. */
+  readonly role: StatusUpdate['role'];
 }
 
 /** The page's path if the endpoints are where the command line expects them. */
@@ -50,6 +53,27 @@ const ANY_MEMBER =
   /^zlayer-consensus (accept-clock-jump|groups abandon-restore|(groups )?(status|remove --id \d+)|(timers|effects|dead-letters) list)$/;
 
 /** Adds the flags of the connection to a command that a message advises. Other text is returned unchanged. */
-export function completeCommand(site: Site, command: string): string {
-  return ANY_MEMBER.test(command) ? `${command} ${connectionFlags(site)}` : command;
+export function completeCommand(site: Site, command: string, address?: string): string {
+  if (address === undefined && !ANY_MEMBER.test(command)) {
+    return command;
+  }
+  const needsFirstToken = site.role === null && lackOf(site, command) !== null;
+  return `${command} ${connectionFlags({ ...site, hasToken: site.hasToken || needsFirstToken }, address)}`;
+}
+
+/** Says what the viewer lacks to run a command; `null` if nothing. */
+export function lackOf({ role }: Site, command: string): string | null {
+  const [, words = 'status'] = /^zlayer-consensus (.*)/.exec(command) ?? [];
+  if (words.startsWith('status') || role === 'admin' || role === 'peer') {
+    return null;
+  }
+  if (role === null) {
+    // These connect as a client does. All others are actions, which a node refuses without a credential.
+    const isClient = /^groups (status|abandon-restore)/.test(words);
+    return isClient ? null : 'it needs a token, so first restart the nodes with an authToken';
+  }
+  if (words.startsWith('groups status')) {
+    return role === 'monitor' ? 'it needs a credential with the role read; yours has monitor' : null;
+  }
+  return `it needs a credential with the role admin; yours has ${role}`;
 }

@@ -1,9 +1,9 @@
 /** The groups whose timers or effects need an operator, each with the commands that show its errors. */
 import { useContext } from 'preact/hooks';
 import type { HostStatus, StuckGroup } from 'zlayer-groups';
-import { plural } from './format.ts';
+import { describeShare, plural } from './format.ts';
 import { CommandLine, SiteContext } from './prose.tsx';
-import { connectionFlags } from './site.ts';
+import { completeCommand } from './site.ts';
 
 const BLOCKED = {
   'handler-missing': 'a handler is missing',
@@ -16,10 +16,12 @@ const PLAIN_WORD = /^\w[\w.@:/-]*$/;
 
 interface StuckGroupsProps {
   readonly groups: readonly StuckGroup[];
+  /** The number of such groups, which may exceed those that are listed. */
+  readonly count: number;
   readonly hosts: readonly HostStatus[];
 }
 
-export function StuckGroups({ groups, hosts }: StuckGroupsProps) {
+export function StuckGroups({ groups, count, hosts }: StuckGroupsProps) {
   return (
     <section aria-labelledby="stuck">
       <h2 id="stuck">Stuck timers and effects</h2>
@@ -28,6 +30,7 @@ export function StuckGroups({ groups, hosts }: StuckGroupsProps) {
           <Stuck key={`${group.kind}/${group.key}`} group={group} hosts={hosts} />
         ))}
       </div>
+      {count > groups.length && <small>{describeShare(groups.length, count)}</small>}
     </section>
   );
 }
@@ -39,7 +42,7 @@ function Stuck({ group, hosts }: Pick<StuckGroupsProps, 'hosts'> & { readonly gr
   const addresses = hosts
     .filter(({ id, isReachable }) => isReachable && group.hosts.includes(id))
     .map((h) => h.address);
-  const flags = connectionFlags(site, addresses.includes(site.address) ? site.address : (addresses[0] ?? 'HOST'));
+  const address = addresses.includes(site.address) ? site.address : (addresses[0] ?? 'HOST');
   const name = `${PLAIN_WORD.test(kind) ? kind : 'KIND'} ${PLAIN_WORD.test(key) ? key : 'KEY'}`;
   const problems = [
     failingTimer !== null && { text: `the timer '${failingTimer}' cannot fire`, command: 'timers' },
@@ -51,7 +54,7 @@ function Stuck({ group, hosts }: Pick<StuckGroupsProps, 'hosts'> & { readonly gr
       <strong>
         {kind}/<bdi>{key}</bdi>
       </strong>
-      : {text}. <CommandLine text={`zlayer-consensus ${command} list ${name} ${flags}`} />
+      : {text}. <CommandLine text={completeCommand(site, `zlayer-consensus ${command} list ${name}`, address)} />
     </p>
   ));
 }

@@ -1,5 +1,6 @@
 /** Judges the health of each member and of the cluster. */
 import type { AppStatus, ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
+import { literal } from './advice.ts';
 import { formatCount, formatDuration, nameIds, plural } from './format.ts';
 
 export type Level = 'good' | 'risk' | 'bad' | 'unknown';
@@ -102,7 +103,7 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
       'check that a majority of the voters is running and reachable.';
     return { level: 'bad', title: 'No leader', advice };
   }
-  const advice = `Node ${nodeId} cannot get the status from node ${status.leader.id}: ${leaderError}`;
+  const advice = `Node ${nodeId} cannot get the status from node ${status.leader.id}: ${literal(leaderError ?? '')}`;
   return { level: 'risk', title: 'The leader is not responding', advice };
 }
 

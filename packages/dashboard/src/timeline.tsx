@@ -1,7 +1,6 @@
 /** Recent events of the leader or of this node, newest first. */
 import { useState } from 'preact/hooks';
 import { formatTime } from './format.ts';
-import { Prose } from './prose.tsx';
 import type { Watched } from './watched.ts';
 
 const WORDS = { debug: '', info: '', warn: 'Warning', error: 'Error' } as const;
@@ -36,7 +35,7 @@ export function Timeline({ watched }: { readonly watched: Watched }) {
             </time>
             <span>
               {WORDS[level] !== '' && <strong>{WORDS[level]} </strong>}
-              <Prose text={message} />
+              {message}
             </span>
           </li>
         ))}

@@ -10,15 +10,16 @@ interface TimersAndEffectsProps {
   readonly queues: readonly EffectQueueStatus[];
   /** The time of the status. */
   readonly nowMs: number;
+  readonly isCurrent: boolean;
 }
 
-export function TimersAndEffects({ app, queues, nowMs }: TimersAndEffectsProps) {
+export function TimersAndEffects({ app, queues, nowMs, isCurrent }: TimersAndEffectsProps) {
   const { pendingTimers, effects, failingTimer = null } = app;
   const lateMs = overdueMs(app, nowMs);
   return (
     <div class="app">
       <section aria-labelledby="timers">
-        <h2 id="timers">Timers</h2>
+        <Heading id="timers" title="Timers" isCurrent={isCurrent} />
         <dl class="figures">
           <div>
             <dt>Pending</dt>
@@ -27,7 +28,7 @@ export function TimersAndEffects({ app, queues, nowMs }: TimersAndEffectsProps) 
           <div>
             <dt>{failingTimer === null ? 'Next' : 'Next attempt'}</dt>
             {lateMs === null ? (
-              <dd>{describeNext(app, nowMs)}</dd>
+              <dd>{isCurrent ? describeNext(app, nowMs) : '–'}</dd>
             ) : (
               <dd class="risk">{formatDuration(lateMs)} late</dd>
             )}
@@ -49,7 +50,24 @@ export function TimersAndEffects({ app, queues, nowMs }: TimersAndEffectsProps) 
           <Hint text="To see the timers, run `zlayer-consensus timers list`" />
         )}
       </section>
-      <Effects effects={effects} queues={queues} />
+      <Effects effects={effects} queues={queues} isCurrent={isCurrent} />
+    </div>
+  );
+}
+
+function Heading({
+  id,
+  title,
+  isCurrent,
+}: {
+  readonly id: string;
+  readonly title: string;
+  readonly isCurrent: boolean;
+}) {
+  return (
+    <div class="bar">
+      <h2 id={id}>{title}</h2>
+      {!isCurrent && <p class="quiet">outdated</p>}
     </div>
   );
 }
@@ -100,10 +118,12 @@ function Queues({ queues }: Pick<TimersAndEffectsProps, 'queues'>) {
   );
 }
 
-function Effects({ effects, queues }: Pick<AppStatus, 'effects'> & Pick<TimersAndEffectsProps, 'queues'>) {
+type EffectsProps = Pick<AppStatus, 'effects'> & Pick<TimersAndEffectsProps, 'queues' | 'isCurrent'>;
+
+function Effects({ effects, queues, isCurrent }: EffectsProps) {
   return (
     <section aria-labelledby="effects">
-      <h2 id="effects">Effects</h2>
+      <Heading id="effects" title="Effects" isCurrent={isCurrent} />
       {effects.length === 0 ? (
         <p class="quiet">The application defines none.</p>
       ) : (

@@ -1,6 +1,6 @@
 /** Accumulates the lines of the status stream into what the page shows. */
 import type { NodeUpdate, StatusUpdate } from 'zlayer-consensus/operations';
-import { addInterval, type Interval } from './command-rates.ts';
+import { addInterval, countingStatus, type Interval } from './command-rates.ts';
 
 /** The events and samples of one node. */
 export type Recorded = Pick<NodeUpdate, 'history' | 'samples'>;
@@ -31,7 +31,7 @@ export function accumulate(received: Watched | null, latest: StatusUpdate, isFir
     latest,
     own: append(before?.own ?? NOTHING, latest),
     leader: append(isSameLeader ? before.leader : NOTHING, latest.leader ?? NOTHING),
-    intervals: addInterval(received?.intervals ?? [], before?.latest.status ?? null, latest.status),
+    intervals: addInterval(received?.intervals ?? [], before && countingStatus(before.latest), countingStatus(latest)),
   };
 }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ClusterStatus, CommandUsage, StatusUpdate } from 'zlayer-consensus/operations';
-import { type CommandRow, rowsOf } from '../src/command-rates.ts';
+import { type CommandRow, countingStatus, rowsOf } from '../src/command-rates.ts';
 import { accumulate, type Watched } from '../src/watched.ts';
 import { updateOf } from './updates.ts';
 
@@ -10,11 +10,11 @@ function used(name: string, ok: number, totalMs: number, calls: Partial<CommandU
   return { name, kind: null, calls: { ok, rejected: 0, failed: 0, repeated: 0, ...calls }, totalMs, maxMs: 0 };
 }
 
-/** A line of a follower. Its leader reports no commands. */
+/** A line of a follower that has no status of a leader. */
 function lineAt(seconds: number, commands: CommandUsage[], own: Partial<ClusterStatus> = {}): StatusUpdate {
   const update = updateOf([{}], { term: own.term ?? 1 });
   const usage = { commands, watchCount: 0, keyCount: 0 };
-  return { ...update, status: { ...update.status, atMs: 1000 * seconds, usage, ...own } };
+  return { ...update, leader: null, status: { ...update.status, atMs: 1000 * seconds, usage, ...own } };
 }
 
 function rowsAfter(...streams: readonly (readonly StatusUpdate[])[]): readonly CommandRow[] {
@@ -82,4 +82,22 @@ test('commands of the same name in two kinds of groups have their own rates', ()
     rowsAfter([line(1), line(2)]).map(({ perSecond }) => perSecond),
     [3, 7],
   );
+});
+
+test("the counters are the leader's while it responds, and no rate compares those of two nodes", () => {
+  const ledBy = (nodeId: number, seconds: number, count: number): StatusUpdate => {
+    const status = paid(seconds, count, { nodeId }).status;
+    return { ...paid(seconds, 10), leader: { status, history: [], samples: [], ageMs: 0 } };
+  };
+  const line = ledBy(1, 0, 95);
+  const sources = [
+    line,
+    { ...line, leaderError: 'no' },
+    { ...line, status: { ...line.status, isCatalogue: true } } as const,
+  ];
+  assert.deepEqual(
+    sources.map((each) => countingStatus(each).nodeId),
+    [1, 2, 2],
+  );
+  assert.equal(rateAfter([line, ledBy(1, 2, 96), ledBy(3, 3, 5000), ledBy(3, 5, 5001)]), 0.5);
 });

@@ -1,10 +1,10 @@
 /** The links and commands of a page, by the way in which the browser has reached the node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { completeCommand, connectionFlags, linkTo, type Site } from '../src/site.ts';
+import { completeCommand, connectionFlags, lackOf, linkTo, type Site } from '../src/site.ts';
 
 function siteOf(url: string, given: Partial<Site> = {}): Site {
-  return { page: new URL(url), address: 'n1:9000', isTls: false, hasToken: true, ...given };
+  return { page: new URL(url), address: 'n1:9000', isTls: false, hasToken: true, role: 'admin', ...given };
 }
 
 test('links to other members only from a page at the peer address', () => {
@@ -44,4 +44,17 @@ test('completes no command that must reach one particular member, or that has it
   for (const text of ['zlayer-consensus accept-log-loss', 'zlayer-consensus remove --url URL --id 1', 'apply']) {
     assert.equal(completeCommand(site, text), text);
   }
+});
+
+test('says what the viewer lacks for a command', () => {
+  const commands = ['status', 'groups status', 'groups abandon-restore', 'remove --id 1', 'dead-letters list'];
+  const lacksOf = (role: Site['role']) =>
+    commands.map((words) => {
+      const lack = lackOf(siteOf('http://n1:9000/raft/ui', { role }), `zlayer-consensus ${words}`);
+      return /authToken|role \w+/.exec(lack ?? '')?.[0] ?? '';
+    });
+  assert.deepEqual(lacksOf(null), ['', '', '', 'authToken', 'authToken']);
+  assert.deepEqual(lacksOf('monitor'), ['', 'role read', 'role admin', 'role admin', 'role admin']);
+  assert.deepEqual(lacksOf('write'), ['', '', 'role admin', 'role admin', 'role admin']);
+  assert.deepEqual([...lacksOf('admin'), ...lacksOf('peer')].join(''), '');
 });

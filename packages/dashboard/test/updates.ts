@@ -50,6 +50,7 @@ export function updateOf(members: readonly Member[], given: Partial<ClusterStatu
     leader: { status, history: [], samples: [], ageMs: 0 },
     leaderError: null,
     mayAct: false,
+    role: 'admin',
     isTls: false,
   };
 }

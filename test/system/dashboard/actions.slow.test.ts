@@ -5,13 +5,30 @@ import type { Page } from 'playwright-core';
 import { memoryKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../support/real-time.ts';
-import { COMMON, logIn, openPage, runAdvice, startVoters, titled } from './operator.ts';
+import { COMMON, type ListNode, logIn, openPage, runAdvice, startVoters, titled } from './operator.ts';
 
 async function confirm(page: Page): Promise<void> {
   await page.getByRole('dialog').locator('button.primary').click();
 }
 
-test('counts a voter that fails while the dialog is open, and explains a refused removal', async (t) => {
+async function checkLeaderIsNotRemoved(page: Page, leader: ListNode, next: ListNode): Promise<void> {
+  const remove = page.getByRole('button', { name: `Remove node ${next.nodeId}` });
+  const obstacle = `Node ${next.nodeId} is now the leader. To remove it, first transfer`;
+  await remove.click();
+  await leader.transferLeadership(next.nodeId);
+  await page.getByRole('dialog').getByText(obstacle).waitFor();
+  assert.equal(await page.getByRole('dialog').locator('button.primary').isDisabled(), true);
+  await page.getByRole('button', { name: 'Cancel' }).click();
+  await next.transferLeadership(leader.nodeId);
+  // The transfer comes after the dialog's last update.
+  await page.route('**/status', (route) => route.fulfill({ json: { leader: { id: next.nodeId } } }), { times: 1 });
+  await remove.click();
+  await confirm(page);
+  await page.getByRole('status').getByText(obstacle).waitFor();
+  assert.equal(leader.voterCount(), 4);
+}
+
+test('follows a new leader and a voter that fails while the dialog is open, and explains a refused removal', async (t) => {
   const page = await openPage(t);
   if (page === null) {
     return;
@@ -20,7 +37,9 @@ test('counts a voter that fails while the dialog is open, and explains a refused
   const [down = assert.fail(), first = assert.fail(), second = assert.fail()] = nodes.filter(
     (node) => !node.isLeader(),
   );
-  await logIn(page, nodes.find((node) => node.isLeader()) ?? assert.fail());
+  const leader = nodes.find((node) => node.isLeader()) ?? assert.fail();
+  await logIn(page, leader);
+  await checkLeaderIsNotRemoved(page, leader, first);
   await page.getByRole('button', { name: `Remove node ${first.nodeId}` }).click();
   await page.getByText(/3 voters, of which 1 may fail.* added again later, with its data/).waitFor();
   await down.raft.shutdown();
@@ -49,8 +68,9 @@ test('does not promote a node that was removed while the dialog was open', async
   const promote = page.getByRole('button', { name: `Promote node ${nodeId}` });
   await promote.click();
   await leader.removeMember(nodeId);
-  await confirm(page);
-  await page.getByText(`node ${nodeId} is not a member; the members are`).first().waitFor();
+  await page.getByRole('dialog').getByText(`Node ${nodeId} is no longer a member`).waitFor();
+  assert.equal(await page.getByRole('dialog').locator('button.primary').isDisabled(), true);
+  await page.getByRole('button', { name: 'Cancel' }).click();
   assert.deepEqual(leader.allMemberIds(), [leader.nodeId]);
 
   await leader.addLearner(nodeId, address);
@@ -80,7 +100,7 @@ test('advises to remove a lost host together with its replicas', async (t) => {
   assert.equal(await page.locator('h1').textContent(), 'zlayer');
   await lost.shutdown();
   await titled(page, /^Groups: (\d under-replicated|degraded)/);
-  await page.locator('.members kbd', { hasText: `groups remove --id ${lost.node.nodeId}` }).waitFor();
+  await page.locator('.summary kbd', { hasText: `groups remove --id ${lost.node.nodeId}` }).waitFor();
   assert.equal(await page.getByRole('button', { name: 'Remove' }).count(), 0);
   await runAdvice(page, 'groups remove');
   await titled(page, /^Groups: healthy/);

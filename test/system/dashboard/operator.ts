@@ -65,6 +65,13 @@ export async function logIn(page: Page, { address }: { readonly address: string 
   await enterToken(page);
 }
 
+/** Returns the flags that give a command the cluster's token. */
+export function tokenFlags(): readonly string[] {
+  const path = join(temporaryDirectory(), 'token');
+  writeFileSync(path, TOKEN, { mode: 0o600 });
+  return ['--token-file', path];
+}
+
 export async function titled(page: Page, title: RegExp): Promise<void> {
   await until(async () => title.test(await page.title()), `the title ${title}`);
 }

@@ -52,7 +52,11 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
     readRoute(({ node, caller, isWithdrawn, allowActions, response }) =>
       streamStatus(
         node.raft,
-        { mayAct: allowActions && includesRole(caller.identity.role, 'admin'), isWithdrawn },
+        {
+          mayAct: allowActions && includesRole(caller.identity.role, 'admin'),
+          role: caller.isAnonymous ? null : caller.identity.role,
+          isWithdrawn,
+        },
         response,
       ),
     ),

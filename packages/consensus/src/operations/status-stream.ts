@@ -4,7 +4,8 @@
  */
 import type { ServerResponse } from 'node:http';
 import { HttpRejection } from '../adapters/network/http/rejection.ts';
-import { ConsensusError } from '../base/errors.ts';
+import { ConsensusError, UnreachableError } from '../base/errors.ts';
+import type { Role } from '../base/ports/access.ts';
 import type { Raft } from '../node/raft/raft.ts';
 import {
   type ClusterStatus,
@@ -34,6 +35,8 @@ export interface StatusUpdate extends NodeUpdate {
   readonly leaderError: string | null;
   /** True if the caller may also change the cluster from the dashboard. */
   readonly mayAct: boolean;
+  /** The role of the caller's credential; `null` if it was admitted without one. */
+  readonly role: Role | null;
   /** True if the stream's request reached the node over TLS. */
   readonly isTls: boolean;
   /** The names of the endpoints that packages have added below the prefix. */
@@ -55,8 +58,7 @@ const STATUS_STREAMS_MAX = 256;
 /** The open streams of each node, on all of its ports. */
 const streamCounts = new WeakMap<object, number>();
 
-interface StreamAccess {
-  readonly mayAct: boolean;
+interface StreamAccess extends Pick<StatusUpdate, 'mayAct' | 'role'> {
   readonly isWithdrawn: () => boolean;
 }
 
@@ -85,7 +87,7 @@ export async function streamStatus(
 
 async function writeLines(
   raft: Raft<unknown, unknown>,
-  { mayAct, isWithdrawn }: StreamAccess,
+  { mayAct, role, isWithdrawn }: StreamAccess,
   response: ServerResponse,
 ): Promise<void> {
   const { timers } = raft.runtime.env;
@@ -105,6 +107,7 @@ async function writeLines(
     const update: StatusUpdate = {
       ...(await reader.next()),
       mayAct,
+      role,
       isTls,
       endpoints: [...(extensions.current.groups.endpoints?.keys() ?? [])],
     };
@@ -136,12 +139,14 @@ export class StatusReader {
   #ownCursor = FIRST_CURSOR;
   #leaderCursor = FIRST_CURSOR;
   #leader: { readonly status: ClusterStatus; readonly requestedMs: number } | null = null;
+  /** True if the previous line had the leader's current status. */
+  #hadLeader = false;
 
   constructor(raft: Raft<unknown, unknown>) {
     this.#raft = raft;
   }
 
-  async next(): Promise<Omit<StatusUpdate, 'mayAct' | 'isTls'>> {
+  async next(): Promise<Omit<StatusUpdate, 'mayAct' | 'role' | 'isTls'>> {
     const { clock } = this.#raft.runtime.env;
     const requestedMs = clock.nowMs();
     let recorded: Omit<NodeUpdate, 'status'> = { history: [], samples: [] };
@@ -158,6 +163,7 @@ export class StatusReader {
       }
       leaderError = error.message;
     }
+    this.#hadLeader = leaderError === null;
     const own = updateAfter(this.#raft, this.#ownCursor);
     this.#ownCursor = advance(this.#ownCursor, own);
     const leader = this.#leader && {
@@ -187,6 +193,11 @@ export class StatusReader {
     runtime.assertRunning();
     if (runtime.group.core.isLeader) {
       return leaderUpdate(this.#raft, this.#leaderCursor);
+    }
+    // Report the loss of the leader at once. While this call waited, the reader would still show a healthy cluster.
+    const { leaderId } = runtime.status;
+    if (this.#hadLeader && (leaderId === null || runtime.peers.isUnreachable(leaderId))) {
+      throw new UnreachableError(null, 'the connection to the leader is lost');
     }
     const limit = { timeoutMs, signal: runtime.env.stopSignal };
     // Safe: a node of this protocol version responds with `leaderUpdate`.

@@ -39,6 +39,19 @@ describe("the leader's view", () => {
     }
   });
 
+  test('counts no voter whose connection has failed, and is not waited for once the leader has died', async (t) => {
+    const { cluster, time, run } = await startVirtualCluster(t);
+    const reader = new StatusReader(cluster.node(4).raft);
+    await run(cluster.node(3).raft.shutdown());
+    await time.advance(cluster.node(1).raft.runtime.env.config.heartbeatIntervalMs);
+    assert.equal((await run(reader.next())).leader?.status.faultTolerance, 0);
+    await run(cluster.node(1).raft.shutdown());
+    await time.advance(cluster.node(4).raft.runtime.env.config.heartbeatIntervalMs);
+    const askedMs = time.nowMs();
+    assert.notEqual((await run(reader.next())).leaderError, null);
+    assert.ok(time.nowMs() - askedMs < 100);
+  });
+
   test('ages while the leader hangs, and is replaced by that of the next leader', async (t) => {
     const { cluster, time, run } = await startVirtualCluster(t);
     const reader = new StatusReader(cluster.node(4).raft);

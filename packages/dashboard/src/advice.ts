@@ -1,0 +1,31 @@
+/**
+ * *Advice* is text in which a pair of backticks encloses a command. A message of a node may quote users' keys, names and
+ * errors, which can contain backticks too, so it enters advice only through `literal` or `adviceOf`.
+ */
+
+/** Returns advice that shows exactly this text. */
+export function literal(text: string): string {
+  return text.replaceAll(/[`\\]/g, '\\$&');
+}
+
+/** The health reasons with a command whose messages quote nothing but IDs and times. */
+const QUOTE_NOTHING = ['NO_LEADER', 'CLOCK_SKEW', 'LOG_INCOMPLETE', 'SUPERSEDED', 'GROUPS_DIVERGED'];
+
+/** Every message of `TIMER_FAILS` ends with its command, after the key and the error. */
+const TIMER_COMMAND = /`zlayer-consensus (?:timers list|groups status)`$/;
+
+/** Returns the message of a health reason as advice, with only those commands that cannot come from a user. */
+export function adviceOf({ code, message }: { readonly code: string; readonly message: string }): string {
+  if (QUOTE_NOTHING.includes(code)) {
+    return message;
+  }
+  const command = code === 'TIMER_FAILS' ? TIMER_COMMAND.exec(message) : null;
+  return literal(message.slice(0, command?.index)) + (command?.[0] ?? '');
+}
+
+export function partsOf(advice: string): readonly { readonly text: string; readonly isCommand: boolean }[] {
+  return Array.from(advice.matchAll(/`([^`]+)`|(?:\\.|[^`])+|`/gs), ([text, command]) => ({
+    text: command ?? text.replaceAll(/\\([`\\])/g, '$1'),
+    isCommand: command !== undefined,
+  }));
+}
