@@ -93,7 +93,8 @@ async function installFromGit(project: Project): Promise<void> {
   await project.run(`${git} add --all`);
   await project.run(`${git} commit --quiet --no-gpg-sign --no-verify --message=library`);
   const readme = readRepositoryFile('README.md');
-  const [fromGit = ''] = /^npm install .*git\+URL$/m.exec(readme) ?? [];
+  const [, allowGit = '', fromGit = ''] = /^(npm config .*)\n(npm install git\+URL)$/m.exec(readme) ?? [];
+  await project.run(allowGit);
   // npm runs on the machine's own Node.js, which may be too old for the build.
   const path = process.env['PATH']?.split(delimiter).filter((folder) => !folder.includes('node_modules'));
   await project.run(`PATH='${path?.join(delimiter)}' ${fromGit.replace('URL', pathToFileURL(repository).href)}`);

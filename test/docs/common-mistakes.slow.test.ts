@@ -1,4 +1,4 @@
-/** Runs both lines of each pair in "Common mistakes" of docs/guide/applications.md. */
+/** Runs both lines of each pair in "Common mistakes" of the guide, and in "Further mistakes" of the reference. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { compileFunction } from 'node:vm';
@@ -50,7 +50,7 @@ interface Pair {
   observe(line: Line, t: TestContext): Promise<unknown>;
 }
 
-/** In the order of the page. */
+/** In the order of the pages. */
 const PAIRS: readonly Pair[] = [
   { title: 'a returned state is ignored', outcomes: [5, 0], observe: async (line, t) => (await call(t, line())).stock },
   {
@@ -58,6 +58,7 @@ const PAIRS: readonly Pair[] = [
     outcomes: [4, 5],
     observe: async (line, t) => (await call(t, line({ isOpen: () => false, isOpenAsync: async () => false }))).stock,
   },
+  { title: 'only reject rejects', outcomes: [true, false], observe: async (line, t) => (await call(t, line())).ok },
   {
     title: 'two states share a stored constant',
     outcomes: [2, 1],
@@ -104,7 +105,6 @@ const PAIRS: readonly Pair[] = [
       return await node.queries.stock();
     },
   },
-  { title: 'only reject rejects', outcomes: [true, false], observe: async (line, t) => (await call(t, line())).ok },
   {
     title: 'a value from LMDB is a copy',
     outcomes: [{ sold: 0 }, { sold: 1 }],
@@ -117,24 +117,12 @@ const PAIRS: readonly Pair[] = [
       });
     },
   },
-  {
-    title: 'an undefined tls serves plain HTTP',
-    outcomes: [200, 'TLS is not configured'],
-    async observe(line, t) {
-      const options = await nodeOptions(appOf());
-      try {
-        const node = await line<ReturnType<typeof startNode>>({ startNode, options, settings: {} });
-        t.after(() => node.shutdown());
-        return (await fetch(`http://${node.address}/livez`)).status;
-      } catch (error) {
-        return Object(error).message;
-      }
-    },
-  },
 ];
 
-const sections = findSections(readRepositoryFile('docs/guide/applications.md'), 2);
-const blocks = findCodeBlocks(sections.find(({ heading }) => heading === 'Common mistakes')?.text ?? '');
+const blocks = ['docs/guide/applications.md', 'docs/reference/commands.md']
+  .flatMap((path) => findSections(readRepositoryFile(path), 2))
+  .filter(({ heading }) => heading.endsWith(' mistakes'))
+  .flatMap(({ text }) => findCodeBlocks(text));
 
 function lineOf(code: string): Line {
   return (variables) => {

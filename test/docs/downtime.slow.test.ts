@@ -1,4 +1,4 @@
-/** Follows "Deploying with downtime" of docs/guide/deploying.md on three real nodes. */
+/** Follows "Deploying with downtime" of docs/reference/releases.md on three real nodes. */
 import assert from 'node:assert/strict';
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,7 +20,7 @@ type Node = AppNode<typeof inEuros>;
 
 async function createCluster(t: TestContext) {
   const [folder, peers] = [temporaryDirectory(), await freeAddresses(3)];
-  const blocks = findCodeBlocks(readRepositoryFile('docs/guide/deploying.md'));
+  const blocks = findCodeBlocks(readRepositoryFile('docs/reference/releases.md'));
   symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
   writeFileSync(join(folder, 'app.mts'), blocks.find(({ code }) => code.includes('counted euros'))?.code ?? '');
   const inCents: typeof inEuros = (await import(join(folder, 'app.mts'))).app;

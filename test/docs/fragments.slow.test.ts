@@ -35,7 +35,8 @@ declare global {
   const startNode: typeof consensus.startNode;
   const openDatabase: typeof sqlite.openDatabase;
   const command: Builder['command'];
-  const node: consensus.ConsensusNode<any, any, any> & { commands: any };
+  const node: consensus.ConsensusNode<any, any, any> & { commands: any; queries: any };
+  const startTestCluster: (options: { app: any }) => Promise<any>;
   const service: import('zlayer-consensus/network/http').RaftService;
   const server: import('node:http').Server;
   const fastify: import('fastify').FastifyInstance;
@@ -43,7 +44,7 @@ declare global {
   const Cron: typeof import('croner').Cron;
   const token: string, authToken: string, id: number;
   const app: any, body: any, client: any, headers: any, others: any, store: any, defineConfig: any, sendReport: any;
-  const myService: any, RESPONSE_ALREADY_SENT: any;
+  const deployedApp: any, myService: any, RESPONSE_ALREADY_SENT: any;
 }
 `;
 
@@ -60,6 +61,8 @@ test('the JavaScript fragments in the documents compile', () => {
     .filter(({ language, path }) => language === 'js' && !EXECUTED.test(path))
     // `runbooks.slow.test.ts` runs this program. Its commands have no types.
     .filter(({ code }) => !code.startsWith('// repair.mjs'))
+    // `testing.test.ts` runs this test, beside the application that it imports.
+    .filter(({ code }) => !code.includes('an unpaid order is reminded'))
     // `common-mistakes.slow.test.ts` runs these pairs. Some of the wrong lines do not compile.
     .filter(({ code }) => !code.includes('; // wrong\n'))
     .map(({ path, line, code }) => [`${ROOT}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const);

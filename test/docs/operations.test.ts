@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess } from '../support/node-process.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
+import { blocksOf } from './site.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -33,9 +34,20 @@ while (!isReady()) await setImmediate();
 console.log(server.address().port);
 `;
 
-describe('docs/operations/running.md', () => {
+test('the restore and the replacement in running.md have the commands of the runbooks, which other tests run', () => {
+  const runbooks = ['backups', 'membership'].map((page) => readRepositoryFile(`docs/operations/${page}.md`)).join();
+  const shown = ['Backing up and restoring', 'Replacing a lost machine'].flatMap((title) => blocksOf('running', title));
+  const commands = shown.join('').trim().split('\n');
+  assert.equal(commands.length, 5);
+  assert.deepEqual(
+    commands.filter((command) => !runbooks.includes(`${command}\n`)),
+    [],
+  );
+});
+
+describe('docs/reference/node.md', () => {
   test('shows a graceful shutdown that completes requests in flight', async (t) => {
-    const blocks = findCodeBlocks(readRepositoryFile('docs/operations/running.md'));
+    const blocks = findCodeBlocks(readRepositoryFile('docs/reference/node.md'));
     const drain = blocks.find(({ code }) => code.includes('function handleSignals'))?.code ?? '';
     const [address] = await freeAddresses(1);
     const child = new NodeProcess(t, ['--input-type=module-typescript', '--eval', drain + SERVICE], {

@@ -20,7 +20,7 @@ describe('the README', () => {
     const firstLines = readme.split('\n').slice(0, 40).join('\n');
     assert.match(firstLines, /Status: .*npm run demo.*npm test/s);
     const [, installation, third] = findCodeBlocks(readme);
-    assert.match(installation?.code ?? '', /^npm install /);
+    assert.match(installation?.code ?? '', /^npm config set allow-git=root --location=project\nnpm install /);
     assert.equal(third?.code, program);
   });
 

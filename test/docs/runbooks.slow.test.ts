@@ -253,7 +253,7 @@ test('lists the queues with the longest backlog, and prints their names as text'
   const { nodes, run } = await startService(t);
   await Promise.all(['ada', 'bob\u001b[2J', 'bob\u001b[2J'].map((name) => nodes[0].commands.audit(name)));
   await until(() => nodes[0].metrics().app?.effects[0]?.failing === 3);
-  const [list = ''] = commandsOf('docs/guide/timers-and-effects.md', 3, 'A queue for each receiver');
+  const [list = ''] = commandsOf('docs/reference/timers-and-effects.md', 2, 'A queue for each receiver');
   const lines = (await run(list)).split('\n');
   assert.deepEqual(lines.slice(0, 3), [
     'The queues with the longest backlog',

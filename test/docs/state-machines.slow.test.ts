@@ -12,21 +12,21 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
 const codeIn = (page: string, wanted: string) =>
-  findCodeBlocks(readRepositoryFile(`docs/guide/${page}.md`)).flatMap(({ language, code }) =>
+  findCodeBlocks(readRepositoryFile(`docs/${page}.md`)).flatMap(({ language, code }) =>
     language === wanted ? code : [],
   );
 
 describe('docs/guide/state-machines.md', () => {
   test('shows the actual output of its first program', async () => {
     const [address = ''] = await freeAddresses(1);
-    const program = codeIn('state-machines', 'ts')[0]?.replaceAll('127.0.0.1:9000', address) ?? '';
+    const program = codeIn('guide/state-machines', 'ts')[0]?.replaceAll('127.0.0.1:9000', address) ?? '';
     const options = ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', program];
     const printed = execFileSync(process.execPath, options, { cwd: ROOT, encoding: 'utf8', stdio: 'pipe' });
-    assert.deepEqual([printed], codeIn('state-machines', 'text'));
+    assert.deepEqual([printed], codeIn('guide/state-machines', 'text'));
   });
 
   test('shows an apply that returns the original result to a retried request for a day', async () => {
-    const { initialState, apply } = await moduleWith('state-machines', 'REMEMBERED_MS');
+    const { initialState, apply } = await moduleWith('guide/state-machines', 'REMEMBERED_MS');
     const cluster = await startTestCluster<{ responses: Map<string, object> }, object, number>({
       initialState,
       apply,
@@ -46,9 +46,9 @@ describe('docs/guide/state-machines.md', () => {
   });
 });
 
-describe('docs/guide/deploying.md', () => {
+describe('docs/reference/releases.md', () => {
   test('shows an upgraded apply that handles old requests as before, unlike a changed constant', async () => {
-    const release2 = await moduleWith('deploying', 'Since release 2');
+    const release2 = await moduleWith('reference/releases', 'Since release 2');
     const holdFor = (holdMs: number) => (rooms: Map<string, object>, request: object, context: { timeMs: number }) =>
       release2.apply(rooms, { ...request, forMs: holdMs }, context);
     const release1 = holdFor(600_000);

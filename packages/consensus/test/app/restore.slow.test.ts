@@ -1,4 +1,4 @@
-/** What an ordinary restore does to timers and effects, as docs/guide/timers-and-effects.md describes it. */
+/** What an ordinary restore does to timers and effects, as docs/reference/timers-and-effects.md describes it. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-/** The procedures of docs/guide/sqlite-migrations.md. Their statements are read from that page. */
+/** The procedures of docs/reference/sqlite-history.md. Their statements are read from that page. */
 import assert from 'node:assert/strict';
 import { findSections, readRepositoryFile } from '../../../../test/docs/markdown.ts';
 import type { BaseDatabase } from '../../src/database/database.ts';
@@ -7,7 +7,7 @@ import { directoryWith } from './directory-with.ts';
 
 export type Files = Readonly<Record<string, string>>;
 
-const SECTIONS = findSections(readRepositoryFile('docs/guide/sqlite-migrations.md'), 3);
+const SECTIONS = findSections(readRepositoryFile('docs/reference/sqlite-history.md'), 2);
 
 /** Fails if the guide has no such section. */
 export function sectionOf(title: string): string {

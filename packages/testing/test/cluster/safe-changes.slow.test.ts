@@ -1,4 +1,4 @@
-/** `TestCluster.upgrade` agrees with the table "Which changes are safe" of docs/guide/deploying.md. */
+/** `TestCluster.upgrade` agrees with the table "All kinds of change" of docs/reference/releases.md. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
@@ -149,7 +149,7 @@ describe('upgrade accepts the safe row', () => {
   }
 
   test('and the table has no other', () => {
-    const page = readFileSync(new URL('../../../../docs/guide/deploying.md', import.meta.url), 'utf8');
+    const page = readFileSync(new URL('../../../../docs/reference/releases.md', import.meta.url), 'utf8');
     const rows = [...page.matchAll(/^\| (.+) \| safe\b/gm)].map(([, row = '']) => row);
     const tested = rows.map((row) => Object.keys(SAFE).find((start) => row.startsWith(start)) ?? row);
     assert.deepEqual(tested, Object.keys(SAFE));
