@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { problemsOf } from './compile.ts';
@@ -26,7 +27,11 @@ const examples = new Map(
 describe('the examples in the documents', () => {
   test('compile strictly, with the public entry points only', () => {
     assert.ok(examples.size > 0);
-    assert.deepEqual(problemsOf(examples), []);
+    // The tests of the recipes import the blocks of their pages.
+    const tests = globSync('*.test.ts', { cwd: `${root}examples/recipes` }).map(
+      (name) => [`${root}${name}`, readRepositoryFile(`examples/recipes/${name}`)] as const,
+    );
+    assert.deepEqual(problemsOf(new Map([...examples, ...tests])), []);
   });
 
   test('of the README compile with the options that it names, and not without them', () => {

@@ -1,4 +1,4 @@
-/** The table "What each tool covers" has a row for every tool, and its column for hosts is true of real ones. */
+/** The table of what each tool covers has a row for every tool, and its column for hosts is true of real ones. */
 
 import assert from 'node:assert/strict';
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -24,8 +24,15 @@ const TOKEN = 'the-long-secret-of-the-cluster';
 
 const matches = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map((found) => found[1] ?? '');
 
-const section = readRepositoryFile('docs/reference/cli.md').split('\n## What each tool covers')[1]?.split('\n## ')[0];
-const ROWS = matches(section ?? '', /^\| (`.*) \|$/gm).flatMap((line) => {
+/**
+ * The rows are commands, offline functions, HTTP routes and alerts.
+ * - `yes`: the tool covers this kind of data. `n/a`: it does not apply.
+ * - `refuses`: it fails, and names this replacement.
+ * - `catalogue`: it covers only the catalogue of the hosts, and says so.
+ * - `log`: it covers only the Raft log, and names the tool for the database.
+ */
+const TABLE = readFileSync(new URL('tool-table.txt', import.meta.url), 'utf8');
+const ROWS = matches(TABLE, /^\| (`.*) \|$/gm).flatMap((line) => {
   const [names = '', ...cells] = line.split(' | ');
   return matches(names, /`(.*?)`/g).map((name) => ({ name, cells, onHosts: cells.at(-1) ?? '' }));
 });

@@ -29,7 +29,14 @@ export interface TextLogger {
   readonly error: CallableFunction;
 }
 
-/** Receives measurements on the hot path, so its methods must be cheap. If one throws, the observer is disabled. */
+/**
+ * Receives measurements on the hot path, so its methods must be cheap. If one throws, the observer is disabled.
+ * A node derives its metrics (docs/reference/metrics.md) from these measurements:
+ * - counts: `leader.changed`, `sent.PEER.bytes`, `received.PEER.bytes`, `request.failed.CODE`, `read.failed.CODE`,
+ *   `event.TYPE`, `claim.rejected`, `append.contradicted`, `http.rejected.REASON`, `http.stream.CHANGE`,
+ *   `replica.woken`, `scrub.passed`, `scrub.failed`;
+ * - durations in ms: `propose.ms`, `persist.ms`, `apply.ms`, `event-loop.late.ms`, `round-trip.PEER.ms`.
+ */
 export interface Observer {
   /** Adds `count` to a counter, such as `leader.changed`. */
   count(name: string, count: number): void;
