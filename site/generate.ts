@@ -1,7 +1,7 @@
 /** Writes the pages that are derived from the code. It runs before VitePress. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { readHelpTexts } from '../test/docs/help.ts';
+import { readHelpTexts, readServerHelpTexts } from '../test/docs/help.ts';
 import { generateApiReference } from './src/api-reference.ts';
 import { GENERATED, HELP_FILE, ROOT } from './src/pages.ts';
 import { generateSourcePages } from './src/source-pages.ts';
@@ -10,5 +10,8 @@ rmSync(join(ROOT, GENERATED), { recursive: true, force: true });
 generateSourcePages();
 await generateApiReference();
 
-const helps = [...(await readHelpTexts())].map(([name, text]) => `### ${name}\n\n\`\`\`text\n${text}\`\`\``);
-writeFileSync(join(ROOT, HELP_FILE), ['## Help texts', ...helps].join('\n\n'));
+const helps = [...(await readHelpTexts()), ...readServerHelpTexts()].map(([name, text]) => {
+  const heading = name.includes(' ') ? `### ${name}` : `## Help of ${name}`;
+  return `${heading}\n\n\`\`\`text\n${text.trimEnd()}\n\`\`\``;
+});
+writeFileSync(join(ROOT, HELP_FILE), helps.join('\n\n'));

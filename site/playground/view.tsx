@@ -44,12 +44,12 @@ export const Playground = defineComponent(() => {
       </div>
       {failure.value !== null && <p role="alert">This is a bug; please report it. {failure.value}</p>}
       {networkDiagram(model.value.nodes, model.value.messages)}
-      {model.value.nodes.map((node) => nodeRow(node, act))}
-      <strong>Messages in flight</strong>
-      <div class="messages">
+      <section class="messages" aria-label="Messages in flight">
+        <strong>Messages in flight</strong>
         {model.value.messages.map((message) => messageRow(message, act))}
-        {model.value.messages.length === 0 && <span class="detail">None until the next timer fires.</span>}
-      </div>
+        {model.value.messages.length === 0 && <div class="detail">None until the next timer fires.</div>}
+      </section>
+      {model.value.nodes.map((node) => nodeRow(node, act))}
     </div>
   );
 });

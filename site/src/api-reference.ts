@@ -1,11 +1,11 @@
 /** Generates the API reference from the docstrings: one Markdown page per entry point. */
-import { globSync } from 'node:fs';
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 // biome-ignore lint/correctness/noUndeclaredDependencies: the repository root installs it; see .npmrc.
 import { Application, Converter, ReflectionKind, TSConfigReader, TypeDocReader } from 'typedoc';
 import { readRepositoryFile } from '../../test/docs/markdown.ts';
-import { GENERATED, ROOT } from './pages.ts';
+import { DOCUMENTS, GENERATED, ROOT, urlOf } from './pages.ts';
 
 interface Manifest {
   readonly name: string;
@@ -56,6 +56,22 @@ export async function generateApiReference(): Promise<void> {
   if (project === undefined || app.logger.hasErrors()) {
     throw new Error('TypeDoc could not generate the API reference; see its errors above');
   }
+  for (const file of globSync(`${options.out}/**/*.md`)) {
+    writeFileSync(file, linkPages(readFileSync(file, 'utf8')));
+  }
+}
+
+/** Turns the paths of pages into links, except in code blocks. */
+function linkPages(markdown: string): string {
+  return markdown.replaceAll(/^```.*?^```|\bdocs\/[\w/-]+\.md|\bCHANGELOG\.md/gms, (text) => {
+    if (text.startsWith('```')) {
+      return text;
+    }
+    if (!DOCUMENTS.includes(text)) {
+      throw new Error(`a docstring names the page ${text}, which does not exist`);
+    }
+    return `[${text}](${urlOf(text)})`;
+  });
 }
 
 /** Returns the source file and the import name of each entry point of a package, except `internal`. */

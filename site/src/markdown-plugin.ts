@@ -22,11 +22,34 @@ export function repositoryMarkdown(markdown: MarkdownRenderer): void {
       }
     }
   });
+  markdown.core.ruler.push('table-cells', ({ tokens }) => describeCells(tokens));
   const { fence } = markdown.renderer.rules;
   markdown.renderer.rules.fence = (tokens, position, ...rest) => {
     const token = tokens[position];
     return token?.info.trim() === 'mermaid' ? diagramOf(token.content) : (fence?.(tokens, position, ...rest) ?? '');
   };
+}
+
+/** Gives each cell the title of its column and the length of its longest word, with which style.css lays tables out. */
+function describeCells(tokens: ReturnType<MarkdownRenderer['parse']>): void {
+  let titles: string[] = [];
+  let column = 0;
+  for (const [position, token] of tokens.entries()) {
+    const text = (tokens[position + 1]?.children ?? [])
+      .flatMap(({ type, content }) => (type === 'html_inline' ? [] : content))
+      .join('');
+    if (token.type === 'thead_open') {
+      titles = [];
+    } else if (token.type === 'th_open') {
+      titles.push(text);
+    } else if (token.type === 'tr_open') {
+      column = 0;
+    } else if (token.type === 'td_open') {
+      token.attrSet('data-title', titles[column] ?? '');
+      token.attrSet('style', `--longest-word: ${Math.max(...text.split(/[\s<>(),]/).map(({ length }) => length))}`);
+      column += 1;
+    }
+  }
 }
 
 /** Returns the file that is being rendered. VitePress passes either its path, or the path of its page. */

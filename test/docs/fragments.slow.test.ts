@@ -12,17 +12,11 @@ import { ROOT } from '../../tools/package/workspaces.ts';
 import { parseSchedule } from '../../tools/simulator/schedule/check-schedule.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { problemsOf } from './compile.ts';
-import { readHelpTexts } from './help.ts';
+import { readHelpTexts, readServerHelpTexts } from './help.ts';
 import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts';
 
 /** Tests of their own run the programs of these pages. */
 const EXECUTED = /\/(frameworks|guide\/sqlite|sqlite-orms)\.md$/;
-
-/** The programs that `readHelpTexts` does not cover. */
-const MAIN_FILES = new Map([
-  ['zlayer-etcd', 'packages/etcd/src/cli/main.ts'],
-  ['zlayer-sqlite', 'packages/sqlite/src/cli/main.ts'],
-]);
 
 /** The names that fragments use without declaring them. A fragment's own declarations take precedence. */
 const CONTEXT = `
@@ -53,7 +47,7 @@ const scripts = blocks.flatMap(({ language, code }) => {
   const typed = language === 'console' ? (code.match(/(?<=^\$ ).*\n/gm) ?? []) : [];
   return language === 'sh' ? code : typed;
 });
-const helps = await readHelpTexts();
+const helps = new Map([...(await readHelpTexts()), ...readServerHelpTexts()]);
 const commands = scripts.flatMap((code) => code.replaceAll('\\\n', '').split(/\n|&&|\|/));
 
 test('the JavaScript fragments in the documents compile', () => {
@@ -118,17 +112,7 @@ test('the simulator accepts the schedule that its page shows', () => {
 /** Returns the help of the command that a command line calls, or `undefined` if there is no such command. */
 function helpOf(call: string): string | undefined {
   const [program = '', first = '', second] = call.split(' ');
-  const main = MAIN_FILES.get(program);
-  if (main === undefined) {
-    const command = ['groups', 'timers', 'effects', 'dead-letters'].includes(first) ? `${first} ${second}` : first;
-    return helps.get(command === 'help' ? program : `${program} ${command}`);
-  }
+  const command = ['groups', 'timers', 'effects', 'dead-letters'].includes(first) ? `${first} ${second}` : first;
   // zlayer-etcd has one help text for everything.
-  const words = program === 'zlayer-etcd' ? [] : [first];
-  const name = [program, ...words].join(' ');
-  const help =
-    helps.get(name) ??
-    execFileSync(process.execPath, ['--conditions=zlayer-source', main, ...words, '--help'], { cwd: ROOT }).toString();
-  helps.set(name, help);
-  return words.length === 0 || help.startsWith(`Usage: ${name} `) ? help : undefined;
+  return helps.get(command === 'help' || program === 'zlayer-etcd' ? program : `${program} ${command}`);
 }
