@@ -52,9 +52,11 @@ function guardedQuery<Result>(needed: Role, run: (wallet: { cents: number; audit
   });
 }
 
-const book = adminCommand('book', z.object({ cents: z.int() }), (wallet, { cents }) =>
-  wallet.cents + cents < 0 ? reject({ code: 'OVERDRAWN', status: 409 }) : (wallet.cents += cents),
-);
+const book = adminCommand('book', z.object({ cents: z.int() }), (wallet, { cents }) => {
+  if (wallet.cents + cents < 0) return reject({ code: 'OVERDRAWN', status: 409 });
+  wallet.cents += cents;
+  return wallet.cents;
+});
 const grant = adminCommand(
   'grant',
   z.object({ user: z.string(), role: z.enum(['reader', 'admin']) }),
