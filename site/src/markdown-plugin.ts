@@ -5,6 +5,10 @@ import type { MarkdownEnv, MarkdownRenderer } from 'vitepress';
 import { expandInsertions } from './insertions.ts';
 import { DOCUMENTS, GENERATED, pageOf, ROOT, targetOf, urlOf } from './pages.ts';
 
+/** What fits into each of that many columns, in a window of 1280 px. Six columns also take the outline's space. */
+const CHARACTERS_BY_COLUMN_COUNT = [0, 32, 32, 22, 16, 12, 20];
+const DESCRIPTION_LENGTH_MIN = 60;
+
 export function repositoryMarkdown(markdown: MarkdownRenderer): void {
   markdown.core.ruler.before('block', 'insertions', (state) => {
     state.src = expandInsertions(state.src);
@@ -30,7 +34,7 @@ export function repositoryMarkdown(markdown: MarkdownRenderer): void {
   };
 }
 
-/** Gives each cell the title of its column and the length of its longest word, with which style.css lays tables out. */
+/** Gives each cell the title of its column and its minimum width, with which style.css lays tables out. */
 function describeCells(tokens: ReturnType<MarkdownRenderer['parse']>): void {
   let titles: string[] = [];
   let column = 0;
@@ -46,10 +50,17 @@ function describeCells(tokens: ReturnType<MarkdownRenderer['parse']>): void {
       column = 0;
     } else if (token.type === 'td_open') {
       token.attrSet('data-title', titles[column] ?? '');
-      token.attrSet('style', `--longest-word: ${Math.max(...text.split(/[\s<>(),]/).map(({ length }) => length))}`);
+      token.attrSet('style', `--min-characters: ${minCharactersOf(text, titles.length)}`);
       column += 1;
     }
   }
+}
+
+/** A cell has room for its longest word, and a description for several words, but not for more than its share of a row. */
+function minCharactersOf(text: string, columnCount: number): number {
+  const longestWord = Math.max(...text.split(/[\s<>(),]/).map(({ length }) => length));
+  const share = CHARACTERS_BY_COLUMN_COUNT[columnCount] ?? 0;
+  return text.length > DESCRIPTION_LENGTH_MIN ? share : Math.min(longestWord, share);
 }
 
 /** Returns the file that is being rendered. VitePress passes either its path, or the path of its page. */
