@@ -2,13 +2,15 @@
 import type { DatabaseSync } from 'node:sqlite';
 import type { Head } from './sql-text.ts';
 
-/** The flags that only change how statements are compiled or checked, and whose value can be read. */
+/**
+ * The flags that only change how statements are compiled or checked, and whose value can be read. `full_column_names` is
+ * not among them, because it would rename the columns of the package's own queries.
+ */
 const NAMES: ReadonlySet<string> = new Set([
   'automatic_index',
   'cell_size_check',
   'count_changes',
   'empty_result_callbacks',
-  'full_column_names',
   'ignore_check_constraints',
   'legacy_alter_table',
   'read_uncommitted',
