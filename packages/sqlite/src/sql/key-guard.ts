@@ -47,10 +47,10 @@ export class KeyGuard {
     }
   }
 
-  /** Call for PRAGMA defer_foreign_keys = ON. */
-  defer(): void {
+  /** Call for PRAGMA defer_foreign_keys. */
+  defer(isOn: boolean): void {
     this.#dropTriggers();
-    this.#isDeferred = true;
+    this.#isDeferred = isOn;
   }
 
   /**
@@ -65,7 +65,9 @@ export class KeyGuard {
     const text = statement.sourceSQL;
     const changesSchema = CHANGES_SCHEMA.test(text);
     const mayReplace = isRecording && !changesSchema && written.size > 0 && this.#keys.mayReplace(text);
-    this.#checkReplaced((parent) => mayReplace && written.keys().some((table) => foldName(table) === parent));
+    if (changesSchema || this.#pragma !== 'on' || written.values().some((access) => access === 'change')) {
+      this.#checkReplaced((parent) => mayReplace && written.keys().some((table) => foldName(table) === parent));
+    }
     if (changesSchema) {
       this.#dropTriggers();
       this.#checkRename(text);
@@ -109,7 +111,10 @@ export class KeyGuard {
     }
   }
 
-  /** No trigger sees a row that REPLACE deletes, so this searches for its children after a run of such statements. */
+  /**
+   * No trigger sees a row that REPLACE deletes, so this searches for its children after a run of such statements.
+   * Insertions and queries do not end the run: after them the children are still orphans, which the commit finds.
+   */
   #checkReplaced(isContinued: (parent: string) => boolean): void {
     for (const log of this.#replaced) {
       if (!isContinued(log.key.parent)) {
@@ -126,7 +131,8 @@ export class KeyGuard {
   #checkRename(text: string): void {
     const logs = RENAMES.test(text) ? this.#logs.values() : [];
     for (const log of logs) {
-      const [orphans] = foldName(text).includes(log.key.parent) ? this.#orphansOf(log) : [];
+      const namesParent = new RegExp(`(?<!\\w)${RegExp.escape(log.key.parent)}(?!\\w)`).test(foldName(text));
+      const [orphans] = namesParent ? this.#orphansOf(log) : [];
       if (orphans !== undefined) {
         throw new TypeError(anotherParent(log.key.parent, orphans.table));
       }
@@ -218,8 +224,10 @@ class KeyLog {
   }
 
   dropTriggers(): void {
-    this.#keepOnlyRemoved();
-    this.#dropAll('trigger');
+    if (this.#exists(`${this.#name}_inserted`)) {
+      this.#keepOnlyRemoved();
+      this.#dropAll('trigger');
+    }
   }
 
   drop(): void {

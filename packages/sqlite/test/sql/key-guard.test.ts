@@ -199,3 +199,28 @@ test('the referencing table is not read unless a removed key comes back', () => 
   assert.ok(countReads("DELETE FROM account WHERE id = 3; INSERT INTO account VALUES (3, 'c')") > 0);
   connection.close();
 });
+
+test('the end of a deferral ends its exception', () => {
+  const script = `PRAGMA defer_foreign_keys = ON; PRAGMA defer_foreign_keys = OFF; ${DELETE} ${INSERT}`;
+  assert.throws(() => migrate(accounts(''), script), ANOTHER_PARENT);
+});
+
+test('no pragma of a script hides the schema from the guard', () => {
+  assert.throws(() => migrate(CASCADING, `PRAGMA full_column_names = ON; ${DELETE} ${INSERT}`), TypeError);
+  assert.throws(() => migrate(CASCADING, `PRAGMA short_column_names = OFF; ${DELETE} ${INSERT}`), ANOTHER_PARENT);
+});
+
+test('a table whose name contains that of the parent can be renamed before the orphans are deleted', () => {
+  assertAsInSqlite(CASCADING, `${DELETE} ALTER TABLE log RENAME TO account_log; ${CLEAN_UP}`);
+});
+
+test('after PRAGMA foreign_keys = ON, insertions between REPLACE statements see the right changes()', () => {
+  const pair = (id: number): string =>
+    `REPLACE INTO account (id) VALUES (${id}); INSERT INTO log VALUES (changes()); INSERT INTO api_key VALUES (${id});`;
+  assertAsInSqlite(CASCADING, `PRAGMA foreign_keys = ON; ${pair(7)} ${pair(8)}`);
+  const later = DELETE + CLEAN_UP;
+  assert.deepEqual(
+    migrate(CASCADING, `PRAGMA foreign_keys = ON; ${pair(7)}`, later),
+    migrate(CASCADING, pair(7) + later),
+  );
+});
