@@ -117,6 +117,8 @@ serveRpc<FillMethods>({
     return loading;
   },
   async status() {
+    // The activation would wait for this node for ever.
+    node.signal.throwIfAborted();
     const progress = node.health().reasons.find(({ code }) => code === 'INDEX_FILLING')?.message ?? null;
     return { version: node.requestVersion(), progress };
   },
