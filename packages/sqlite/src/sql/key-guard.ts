@@ -1,10 +1,12 @@
 /**
- * Keeps a migration from giving rows another parent. Foreign keys are off in a migration, so the rows that reference a
- * deleted account stay, and belong to the next account that gets its key. That leaves no violation for the commit to find.
+ * Keeps a migration from reusing a key that DELETE or UPDATE has removed. Foreign keys are off in a migration, so the
+ * rows that reference a deleted account stay, and belong to the next account that gets its key. That leaves no violation
+ * for the commit to find.
  *
- * Before a statement that may remove keys of a referenced table, the guard adds temporary triggers to that table. They
- * record each removed key in a temporary table, and abort a statement that brings such a key back while rows still
- * reference it. The triggers would obstruct changes of the schema, so they are dropped before each one.
+ * Before such a statement on a referenced table, the guard adds temporary triggers to that table. They record each
+ * removed key in a temporary table, and abort a statement that brings such a key back while rows of another table still
+ * reference it. The triggers would obstruct changes of the schema, so they are dropped before each one. Keys that
+ * REPLACE or DROP TABLE removes are not recorded.
  */
 import type { CheckedStatement } from './check-statement.ts';
 import type { Connection } from './connection.ts';
@@ -20,14 +22,14 @@ export type KeyPragma = 'on' | 'off' | 'unset';
 const CHANGES_SCHEMA = /^(?:create|alter|drop)\b/i;
 const RENAMES = /^alter\b.*\brename\b/is;
 const PREFIX = 'zlayer_key_';
+/** OPFLAG_NCHANGE and OPFLAG_ISUPDATE, which the opcode Delete has in a DELETE and an UPDATE, but not for REPLACE. */
+const DELETE_OR_UPDATE = 0x05;
 
 export class KeyGuard {
   readonly #connection: Connection;
   readonly #keys: ReferencedKeys;
   /** Each key that has had triggers, by its ID. A rollback to a savepoint may have removed them, and their table. */
   readonly #logs = new Map<string, KeyLog>();
-  /** The logs of the keys that the latest statements may have replaced after `on`. */
-  readonly #replaced = new Set<KeyLog>();
   #pragma: KeyPragma = 'unset';
   #isDeferred = false;
 
@@ -55,7 +57,7 @@ export class KeyGuard {
 
   /**
    * Call before each statement runs. A refused statement fails with SQLITE_CONSTRAINT_TRIGGER.
-   * @throws TypeError if the statement must not run, because of rows that have lost their parent
+   * @throws TypeError if the statement must not run, because rows have lost their parent or REPLACE would not cascade
    */
   readonly before = ({ statement, written }: CheckedStatement): void => {
     const isRecording = this.#pragma !== 'off';
@@ -63,22 +65,20 @@ export class KeyGuard {
       return;
     }
     const text = statement.sourceSQL;
-    const changesSchema = CHANGES_SCHEMA.test(text);
-    const mayReplace = isRecording && !changesSchema && written.size > 0 && this.#keys.mayReplace(text);
-    if (changesSchema || this.#pragma !== 'on' || written.values().some((access) => access === 'change')) {
-      this.#checkReplaced((parent) => mayReplace && written.keys().some((table) => foldName(table) === parent));
-    }
-    if (changesSchema) {
+    if (CHANGES_SCHEMA.test(text)) {
       this.#dropTriggers();
       this.#checkRename(text);
       this.#keys.forget();
       return;
     }
     for (const [table, access] of written) {
-      const mayRemove = mayReplace || (isRecording && access === 'change');
-      const keys = mayRemove || this.#logs.size > 0 ? this.#keys.of(foldName(table)) : [];
-      for (const key of keys.filter(({ id, isPresent }) => isPresent && (mayRemove || this.#logs.has(id)))) {
-        this.#watch(key, mayReplace);
+      const mayRemove = isRecording && access === 'change';
+      const needsKeys = mayRemove || this.#pragma === 'on' || this.#logs.size > 0;
+      for (const key of needsKeys ? this.#keys.of(foldName(table)).filter(({ isPresent }) => isPresent) : []) {
+        this.#checkReplace(key, text);
+        if (mayRemove || this.#logs.has(key.id)) {
+          this.#watch(key, text);
+        }
       }
     }
   };
@@ -90,19 +90,27 @@ export class KeyGuard {
     }
   }
 
-  #watch(key: ParentKey, mayReplace: boolean): void {
+  #watch(key: ParentKey, text: string): void {
     const create = (): KeyLog => new KeyLog(this.#connection, `${PREFIX}${this.#logs.size}`, key);
     const log = this.#logs.getOrInsertComputed(key.id, create);
-    // A deferred key without an action lets a parent be deleted and inserted again in SQLite too.
-    const isGuarded = ({ isDeferred, onDelete, onUpdate }: Reference): boolean =>
-      !(isDeferred || this.#isDeferred) || onDelete !== 'NO ACTION' || onUpdate !== 'NO ACTION';
-    log.addTriggers(key.references.filter(isGuarded), this.#pragma);
-    if (mayReplace) {
-      log.recordAllKeys();
+    log.addTriggers(key.references, this.#guardedOf(key), this.#pragma);
+    // With this pragma, REPLACE fires the triggers of DELETE.
+    const isRecursive = this.#connection.prepareOwn('PRAGMA recursive_triggers').get()?.['recursive_triggers'];
+    if (isRecursive && this.#keys.mayReplace(text)) {
+      log.ignoreDeletions();
     }
-    if (mayReplace && this.#pragma === 'on') {
-      this.#replaced.add(log);
-    }
+  }
+
+  /**
+   * The foreign keys whose rows keep a removed key from returning. A deferred key without an action lets a parent be
+   * deleted and inserted again in SQLite too. One statement may refill or renumber a table that references itself in any
+   * order, and a trigger cannot wait for the end of the statement.
+   */
+  #guardedOf({ parent, references }: ParentKey): readonly Reference[] {
+    return references.filter(({ table, isDeferred, onDelete, onUpdate }) => {
+      const mayWait = (isDeferred || this.#isDeferred) && onDelete === 'NO ACTION' && onUpdate === 'NO ACTION';
+      return !mayWait && foldName(table) !== parent;
+    });
   }
 
   #dropTriggers(): void {
@@ -111,44 +119,37 @@ export class KeyGuard {
     }
   }
 
-  /**
-   * No trigger sees a row that REPLACE deletes, so this searches for its children after a run of such statements.
-   * Insertions and queries do not end the run: after them the children are still orphans, which the commit finds.
-   */
-  #checkReplaced(isContinued: (parent: string) => boolean): void {
-    for (const log of this.#replaced) {
-      if (!isContinued(log.key.parent)) {
-        this.#replaced.delete(log);
-        const orphans = this.#orphansOf(log).find(({ onDelete }) => CASCADING_ACTIONS.has(onDelete));
-        if (orphans !== undefined) {
-          throw new TypeError(missedCascade(log.key.parent, orphans.table));
-        }
+  /** No trigger sees a row that REPLACE deletes, so after `on`, the statement's program decides instead of the rows. */
+  #checkReplace({ parent, references }: ParentKey, text: string): void {
+    const child = references.find(({ onDelete }) => CASCADING_ACTIONS.has(onDelete));
+    if (this.#pragma !== 'on' || child === undefined || !this.#keys.mayReplace(text) || /^explain\b/i.test(text)) {
+      return;
+    }
+    for (const { opcode, p2, p4 } of this.#connection.database.prepare(`EXPLAIN ${text}`).all()) {
+      const replaces = opcode === 'Delete' && (Number(p2) & DELETE_OR_UPDATE) === 0;
+      if (replaces && foldName(p4) === parent) {
+        throw new TypeError(missedCascade(parent, child.table));
       }
     }
   }
 
   /** A rename can bring a key back without any trigger seeing it, as when a rebuilt table replaces the old one. */
   #checkRename(text: string): void {
-    const logs = RENAMES.test(text) ? this.#logs.values() : [];
-    for (const log of logs) {
-      const namesParent = new RegExp(`(?<!\\w)${RegExp.escape(log.key.parent)}(?!\\w)`).test(foldName(text));
-      const [orphans] = namesParent ? this.#orphansOf(log) : [];
+    const namesParent = ({ key }: KeyLog): boolean =>
+      new RegExp(`(?<!\\w)${RegExp.escape(key.parent)}(?!\\w)`).test(foldName(text));
+    for (const log of RENAMES.test(text) ? this.#logs.values().filter(namesParent) : []) {
+      const key = this.#keys.of(log.key.parent).find(({ id }) => id === log.key.id);
+      const orphans = key && this.#guardedOf(key).find((reference) => log.hasOrphans(reference));
       if (orphans !== undefined) {
         throw new TypeError(anotherParent(log.key.parent, orphans.table));
       }
+      // No row has lost its parent, so the removed keys may return.
+      log.drop();
     }
-  }
-
-  #orphansOf(log: KeyLog): readonly Reference[] {
-    const references = this.#keys.of(log.key.parent).find(({ id }) => id === log.key.id)?.references ?? [];
-    return references.filter((reference) => log.hasOrphans(reference));
   }
 }
 
-/**
- * The temporary table with the removed values of one key, and the triggers that maintain it. The column `is_gone` is 1
- * for a removed value, 0 for one that `recordAllKeys` has copied, and NULL in the row that says that it has done so.
- */
+/** The temporary table with the removed values of one key, and the triggers that maintain it. */
 class KeyLog {
   readonly key: ParentKey;
   readonly #connection: Connection;
@@ -157,8 +158,6 @@ class KeyLog {
   /** The key's columns in the parent, and in this table. */
   readonly #columns: readonly string[];
   readonly #own: readonly string[];
-  /** The condition that `recordAllKeys` has copied the keys. */
-  readonly #hasAll: string;
 
   constructor(connection: Connection, name: string, key: ParentKey) {
     this.key = key;
@@ -167,29 +166,26 @@ class KeyLog {
     this.#parent = `main.${quoteName(key.parent)}`;
     this.#columns = key.columns.map(quoteName);
     this.#own = key.columns.map((_, index) => `key_${index}`);
-    this.#hasAll = `EXISTS (SELECT 1 FROM ${name} INDEXED BY ${name}_marker WHERE is_gone IS NULL)`;
   }
 
-  addTriggers(references: readonly Reference[], pragma: KeyPragma): void {
+  addTriggers(references: readonly Reference[], guarded: readonly Reference[], pragma: KeyPragma): void {
     const name = this.#name;
-    if (this.#exists(`${name}_inserted`)) {
+    if (this.#exists(`${name}_deleted`)) {
       return;
     }
-    this.#exec(`CREATE TEMP TABLE IF NOT EXISTS ${name} (${this.#own}, is_gone);
-      CREATE INDEX IF NOT EXISTS temp.${name}_value ON ${name} (${this.#own.map((own) => `${own} COLLATE NOCASE`)});
-      CREATE INDEX IF NOT EXISTS temp.${name}_marker ON ${name} (is_gone) WHERE is_gone IS NULL`);
+    this.#exec(`CREATE TEMP TABLE IF NOT EXISTS ${name} (${this.#own});
+      CREATE INDEX IF NOT EXISTS temp.${name}_value ON ${name} (${this.#own.map((own) => `${own} COLLATE NOCASE`)})`);
     // The first comparison can use the index, and the second has the collation of the parent's column.
-    const isNew = this.#all((column, own) => `${own} = +NEW.${column} COLLATE NOCASE AND NEW.${column} = +${own}`);
-    const checks = references.map((reference) => {
-      // Without an action, SQLite too lets REPLACE keep the children.
-      const isLost = reference.onDelete === 'NO ACTION' ? `${isNew} AND is_gone` : isNew;
+    const isNew = this.#columns
+      .map((column, at) => `${this.#own[at]} = +NEW.${column} COLLATE NOCASE AND NEW.${column} = +${this.#own[at]}`)
+      .join(' AND ');
+    const checks = guarded.map((reference) => {
       const message = (pragma === 'on' ? missedCascade : anotherParent)(this.key.parent, reference.table);
-      return `${raise(message)} WHERE CASE WHEN EXISTS (SELECT 1 FROM ${name} WHERE ${isLost})
+      return `${raise(message)} WHERE CASE WHEN EXISTS (SELECT 1 FROM ${name} WHERE ${isNew})
         THEN ${this.#isReferenced('NEW', reference)} END;`;
     });
-    const onAdded = `${checks.join('')} DELETE FROM ${name} WHERE ${isNew};
-      INSERT INTO ${name} SELECT ${this.#valuesOf('NEW')}, 0 WHERE ${this.#hasAll};`;
-    const onRemoved = pragma === 'off' ? '' : `INSERT INTO ${name} VALUES (${this.#valuesOf('OLD')}, 1);`;
+    const onAdded = `${checks.join('')} DELETE FROM ${name} WHERE ${isNew};`;
+    const onRemoved = `INSERT INTO ${name} SELECT ${this.#valuesOf('OLD')} WHERE ${Number(pragma !== 'off')};`;
     const isChanged = `(${this.#valuesOf('OLD')}) IS NOT (${this.#valuesOf('NEW')})`;
     const refuseCascades = (action: 'onDelete' | 'onUpdate'): string =>
       references
@@ -203,21 +199,13 @@ class KeyLog {
     this.#addTrigger('deleting', 'BEFORE DELETE', '1', refuseCascades('onDelete'));
   }
 
-  /** REPLACE fires no trigger for the rows that it deletes, so before it runs, every key counts as possibly removed. */
-  recordAllKeys(): void {
-    const name = this.#name;
-    if (!this.#exists(`${name}_before_insert`)) {
-      // In a trigger, these statements leave `last_insert_rowid()` and `changes()` as they are.
-      const copy = `INSERT INTO ${name} SELECT ${this.#columns}, 0 FROM ${this.#parent};
-        INSERT INTO ${name} (is_gone) VALUES (NULL);`;
-      this.#addTrigger('before_insert', 'BEFORE INSERT', `NOT ${this.#hasAll}`, copy);
-      this.#addTrigger('before_update', 'BEFORE UPDATE', `NOT ${this.#hasAll}`, copy);
-    }
+  /** Lasts until the next call of `addTriggers`. */
+  ignoreDeletions(): void {
+    this.#exec(`DROP TRIGGER temp.${this.#name}_deleted`);
   }
 
   /** True if rows reference a value that has been removed. */
   hasOrphans({ table, columns }: Reference): boolean {
-    this.#keepOnlyRemoved();
     const query = `SELECT 1 FROM main.${quoteName(table)}
       WHERE (${columns.map(quoteName)}) IN (SELECT ${this.#own} FROM temp.${this.#name})`;
     return this.#exists(this.#name) && this.#connection.database.prepare(query).get() !== undefined;
@@ -225,7 +213,6 @@ class KeyLog {
 
   dropTriggers(): void {
     if (this.#exists(`${this.#name}_inserted`)) {
-      this.#keepOnlyRemoved();
       this.#dropAll('trigger');
     }
   }
@@ -233,17 +220,6 @@ class KeyLog {
   drop(): void {
     this.#dropAll('trigger');
     this.#dropAll('table');
-  }
-
-  /** Undoes the copy of `recordAllKeys`, except for the values that the parent has lost since. */
-  #keepOnlyRemoved(): void {
-    const name = this.#name;
-    const hasAll = this.#exists(name) && this.#connection.database.prepare(`SELECT 1 WHERE ${this.#hasAll}`).get();
-    if (hasAll) {
-      const isPresent = this.#all((column, own) => `parent.${column} = ${name}.${own}`);
-      this.#exec(`DELETE FROM temp.${name}
-        WHERE is_gone IS NULL OR EXISTS (SELECT 1 FROM ${this.#parent} AS parent WHERE ${isPresent})`);
-    }
   }
 
   /** The condition that another row references a row of the parent. The join compares as a foreign key does. */
@@ -259,18 +235,14 @@ class KeyLog {
       WHERE ${joins.join(' AND ')})`;
   }
 
-  #all(condition: (column: string, own: string | undefined) => string): string {
-    return this.#columns.map((column, index) => condition(column, this.#own[index])).join(' AND ');
-  }
-
   #valuesOf(row: string): string {
     return this.#columns.map((column) => `${row}.${column}`).join(', ');
   }
 
   #addTrigger(suffix: string, event: string, condition: string, body: string): void {
     if (body !== '') {
-      const name = `${this.#name}_${suffix}`;
-      this.#exec(`CREATE TEMP TRIGGER ${name} ${event} ON ${this.#parent} WHEN ${condition} BEGIN ${body} END`);
+      this.#exec(`CREATE TEMP TRIGGER IF NOT EXISTS ${this.#name}_${suffix} ${event} ON ${this.#parent}
+        WHEN ${condition} BEGIN ${body} END`);
     }
   }
 

@@ -1,4 +1,5 @@
 /** Reads from the schema which foreign keys reference a table. */
+import { QUOTED } from './check-statement.ts';
 import type { Connection } from './connection.ts';
 import { foldName, quoteName } from './sql.ts';
 
@@ -63,8 +64,8 @@ export class ReferencedKeys {
     this.#schemaReplaces ??= this.#connection
       .prepareOwn(MENTIONS_REPLACE)
       .all()
-      .some(({ sql }) => REPLACE.test(String(sql)));
-    return this.#schemaReplaces || REPLACE.test(statement);
+      .some(({ sql }) => usesReplace(String(sql)));
+    return this.#schemaReplaces || usesReplace(statement);
   }
 
   #refresh(): void {
@@ -112,4 +113,8 @@ export class ReferencedKeys {
     }
     return [...keys.values()];
   }
+}
+
+function usesReplace(text: string): boolean {
+  return REPLACE.test(text) && REPLACE.test(text.replace(QUOTED, ' '));
 }

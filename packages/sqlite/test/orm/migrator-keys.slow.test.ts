@@ -1,4 +1,4 @@
-/** No migrator gives rows another parent. sql/key-guard.test.ts has the kinds of statements. */
+/** Every migrator refuses to reuse a deleted key. sql/key-guard.test.ts has the kinds of statements. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import knex, { type Knex } from 'knex';

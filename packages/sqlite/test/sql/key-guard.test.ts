@@ -1,4 +1,4 @@
-/** A migration leaves the rows that SQLite with foreign keys would leave, or is refused. */
+/** A migration cannot reuse a key that DELETE or UPDATE has removed while rows of another table reference it. */
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
@@ -56,12 +56,10 @@ test('a key cannot come back while rows still reference it', () => {
     `${DELETE} UPDATE account SET rowid = 3 WHERE id = 1`,
     `UPDATE account SET id = -1 WHERE id = 3; ${INSERT}`,
     'UPDATE account SET id = id - 1',
-    "REPLACE INTO account VALUES (3, 'treasury', NULL)",
-    'UPDATE OR REPLACE account SET id = 3 WHERE id = 1',
-    "REPLACE INTO account VALUES (9, 'bob', NULL); INSERT INTO account VALUES (2, 'eve', NULL)",
+    `${DELETE} REPLACE INTO account VALUES (3, 'treasury', NULL)`,
+    `PRAGMA recursive_triggers = ON; DELETE FROM account WHERE id = 1; REPLACE INTO account (id) VALUES (2); ${DELETE} ${INSERT}`,
     `CREATE TRIGGER renew AFTER DELETE ON account BEGIN ${INSERT} END; ${DELETE}`,
     `CREATE TRIGGER purge AFTER INSERT ON log BEGIN ${DELETE} END; INSERT INTO log VALUES (1); ${INSERT}`,
-    `CREATE TRIGGER renew AFTER INSERT ON log BEGIN REPLACE INTO account (id) VALUES (3); END; INSERT INTO log VALUES (1)`,
     `WITH one AS (SELECT 1) ${DELETE} ALTER TABLE account ADD COLUMN note; ${INSERT}`,
     `${DELETE} ALTER TABLE api_key RENAME account TO owner; ${INSERT}`,
     `${DELETE} PRAGMA foreign_keys = OFF; ${INSERT}`,
@@ -75,14 +73,8 @@ test('a key cannot come back while rows still reference it', () => {
 });
 
 test('the action of the foreign key decides as it does in SQLite', () => {
-  const replace = "REPLACE INTO account VALUES (3, 'renamed', NULL);";
   for (const action of ['', 'ON DELETE RESTRICT', 'ON DELETE SET NULL', 'ON DELETE SET DEFAULT', 'ON UPDATE CASCADE']) {
     assert.throws(() => migrate(accounts(action), DELETE + INSERT), ANOTHER_PARENT, action);
-    if (action.startsWith('ON DELETE')) {
-      assert.throws(() => migrate(accounts(action), replace), ANOTHER_PARENT, action);
-    } else {
-      assertAsInSqlite(accounts(action), replace + replace);
-    }
   }
   assertAsInSqlite(accounts('DEFERRABLE INITIALLY DEFERRED'), `BEGIN; ${DELETE} ${INSERT} COMMIT`);
   assertAsInSqlite(accounts(''), `BEGIN; PRAGMA defer_foreign_keys = ON; ${DELETE} ${INSERT} COMMIT`);
@@ -98,8 +90,12 @@ test('keys of any form are guarded', () => {
     const schema = `CREATE TABLE account ${parent}; CREATE TABLE api_key (x, y, z, ${child} ON DELETE CASCADE);
       INSERT INTO account VALUES ('k', 1), ('l', 1); INSERT INTO api_key VALUES ('k', 1, 'K')`;
     const reuse = `INSERT INTO account VALUES ('${parent.includes('NOCASE') ? 'K' : 'k'}', 1)`;
-    const removal = parent.includes('REPLACE') ? '' : "DELETE FROM account WHERE a = 'k';";
-    assert.throws(() => migrate(schema, removal + reuse), ANOTHER_PARENT, parent);
+    assert.throws(() => migrate(schema, `DELETE FROM account WHERE a = 'k'; ${reuse}`), ANOTHER_PARENT, parent);
+    assert.throws(
+      () => migrate(schema, `PRAGMA foreign_keys = ON; ${reuse.replace('INSERT', 'REPLACE')}`),
+      MISSED_CASCADE,
+      parent,
+    );
     assertAsInSqlite(schema, "DELETE FROM account WHERE a = 'l'; INSERT INTO account VALUES ('l', 1)");
   }
   const quoted = `CREATE TABLE [It's "É"] (id INTEGER PRIMARY KEY); CREATE TABLE "b'" (a REFERENCES [it's "É"]);
@@ -124,9 +120,45 @@ test('a migration that gives no row another parent runs', () => {
     const schema = `${CASCADING} ALTER TABLE account ADD COLUMN note`;
     assertAsInSqlite(schema, script.replace("'new', NULL", "'new', NULL, NULL"));
   }
-  const tree = `CREATE TABLE account (id INTEGER PRIMARY KEY, parent REFERENCES account ON DELETE CASCADE);
-    INSERT INTO account VALUES (1, 1), (2, 1)`;
-  assertAsInSqlite(tree, 'DELETE FROM account; INSERT INTO account VALUES (1, 1), (2, 1)');
+});
+
+test('REPLACE keeps the referencing rows, and the value of changes()', () => {
+  const script = `UPDATE account SET status = 1; REPLACE INTO account VALUES (3, 'renamed', changes());
+    CREATE TABLE counted AS SELECT changes() AS count`;
+  assert.deepEqual(migrate(CASCADING, script), migrate(CASCADING, `PRAGMA foreign_keys = OFF; ${script}`));
+  for (const pragma of ['', 'PRAGMA foreign_keys = ON;', 'PRAGMA recursive_triggers = ON;']) {
+    assertAsInSqlite(accounts(''), pragma + script);
+  }
+});
+
+test('one statement can refill or renumber a table that references itself, in any order', () => {
+  const tree = (action: string): string => `
+    CREATE TABLE account (id INTEGER PRIMARY KEY, parent REFERENCES account ${action});
+    INSERT INTO account VALUES (1, 1), (2, 1), (3, 1)`;
+  for (const action of ['', 'ON DELETE CASCADE']) {
+    assertAsInSqlite(tree(action), 'DELETE FROM account; INSERT INTO account VALUES (1, 2), (2, NULL), (3, 3)');
+    assertAsInSqlite(tree(action), 'UPDATE account SET id = id - 1, parent = parent - 1');
+  }
+  const cascade = 'PRAGMA foreign_keys = ON; DELETE FROM account WHERE id = 1';
+  assert.throws(() => migrate(tree('ON DELETE CASCADE'), cascade), /would not cascade to account/);
+});
+
+test('a key that has returned through a rebuild no longer counts as removed', () => {
+  const rebuild = REBUILD.replace('DROP', `${INSERT.replace('account', 'new_account')} DROP`);
+  const script = `${DELETE} ${CLEAN_UP} ${rebuild} INSERT INTO api_key VALUES (3);`;
+  for (const next of ['ALTER TABLE account RENAME name TO title', 'REPLACE INTO account (id) VALUES (3)']) {
+    assert.deepEqual(
+      migrate(CASCADING, script + next),
+      migrate(CASCADING, `PRAGMA foreign_keys = OFF; ${script}${next}`),
+    );
+  }
+  assert.throws(() => migrate(CASCADING, `${script} DELETE FROM account WHERE id = 3; ${INSERT}`), ANOTHER_PARENT);
+});
+
+test('a deferred key without an action may return through a rebuild', () => {
+  const schema = accounts('DEFERRABLE INITIALLY DEFERRED');
+  const script = DELETE + REBUILD.replace('DROP', `${INSERT.replace('account', 'new_account')} DROP`);
+  assert.deepEqual(migrate(schema, script), migrate(schema, `PRAGMA foreign_keys = OFF; ${script}`));
 });
 
 test('a rebuild keeps its children, also after the table has been changed', () => {
@@ -140,19 +172,13 @@ test('an orphan from before the migration, or a key that SQLite cannot check, re
   assert.deepEqual(migrate(CASCADING + odd, script), migrate(CASCADING + odd, `PRAGMA foreign_keys = OFF; ${script}`));
 });
 
-test('after PRAGMA foreign_keys = ON, a change is refused only if it would have cascaded', () => {
+test('after PRAGMA foreign_keys = ON, DELETE and UPDATE are refused only if they would have cascaded', () => {
   const on = 'PRAGMA foreign_keys = ON;';
-  for (const script of [
-    DELETE,
-    'UPDATE account SET id = 9 WHERE id = 3',
-    'REPLACE INTO account (id) VALUES (3)',
-    "REPLACE INTO account VALUES (9, 'demo', NULL); UPDATE api_key SET account = 9 WHERE account = 3",
-  ]) {
+  for (const script of [DELETE, 'UPDATE account SET id = 9 WHERE id = 3']) {
     assert.throws(() => migrate(CASCADING, on + script), MISSED_CASCADE, script);
   }
   for (const script of [
     "UPDATE account SET status = 'open', name = upper(name), id = id",
-    "REPLACE INTO account VALUES (1, 'unreferenced', NULL); REPLACE INTO account VALUES (9, 'new', NULL); SELECT 1",
     `DELETE FROM api_key WHERE account = 3; ${DELETE} ${INSERT}`,
   ]) {
     assertAsInSqlite(CASCADING, on + script);
@@ -214,13 +240,27 @@ test('a table whose name contains that of the parent can be renamed before the o
   assertAsInSqlite(CASCADING, `${DELETE} ALTER TABLE log RENAME TO account_log; ${CLEAN_UP}`);
 });
 
-test('after PRAGMA foreign_keys = ON, insertions between REPLACE statements see the right changes()', () => {
-  const pair = (id: number): string =>
-    `REPLACE INTO account (id) VALUES (${id}); INSERT INTO log VALUES (changes()); INSERT INTO api_key VALUES (${id});`;
-  assertAsInSqlite(CASCADING, `PRAGMA foreign_keys = ON; ${pair(7)} ${pair(8)}`);
-  const later = DELETE + CLEAN_UP;
-  assert.deepEqual(
-    migrate(CASCADING, `PRAGMA foreign_keys = ON; ${pair(7)}`, later),
-    migrate(CASCADING, pair(7) + later),
-  );
+test('after PRAGMA foreign_keys = ON, REPLACE is refused in a table whose deletions cascade', () => {
+  const on = 'PRAGMA foreign_keys = ON;';
+  const schema = `${CASCADING} CREATE TRIGGER renew AFTER INSERT ON log BEGIN REPLACE INTO account (id) VALUES (3); END`;
+  for (const script of [
+    'REPLACE INTO account (id) VALUES (3)',
+    "INSERT OR REPLACE INTO account VALUES (9, 'new', NULL)",
+    'UPDATE OR REPLACE account SET id = 3 WHERE id = 1',
+    'INSERT INTO log VALUES (1)',
+  ]) {
+    assert.throws(() => migrate(schema, on + script), MISSED_CASCADE, script);
+  }
+  const declared = CASCADING.replace('UNIQUE', 'UNIQUE ON CONFLICT REPLACE');
+  assert.throws(() => migrate(declared, `${on} INSERT INTO account (name) VALUES ('bob')`), MISSED_CASCADE);
+  for (const script of [
+    INSERT,
+    "INSERT INTO account (id, name) VALUES (3, 'upserted') ON CONFLICT (id) DO UPDATE SET name = excluded.name",
+    'UPDATE account SET id = 9 WHERE id = 1; DELETE FROM account WHERE id = 9',
+    'REPLACE INTO api_key VALUES (1); EXPLAIN REPLACE INTO account (id) VALUES (3)',
+  ]) {
+    assertAsInSqlite(schema, on + script);
+  }
+  const quoted = "UPDATE account SET status = 1; INSERT INTO account (name, status) VALUES ('replace into', changes())";
+  assertAsInSqlite(CASCADING, on + quoted);
 });
