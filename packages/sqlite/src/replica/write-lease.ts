@@ -126,9 +126,9 @@ export class WriteLease {
   }
 
   #becomeUnused(state: Lease): void {
-    const wasInUse = this.isInUse;
+    const isRenewed = this.isInUse && !this.isOffered;
     this.#state = state;
-    if (wasInUse) {
+    if (isRenewed) {
       this.#renewals.stopRenewing();
     }
   }
