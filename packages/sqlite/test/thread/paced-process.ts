@@ -10,7 +10,7 @@ let before: number;
 do {
   await sleep(20);
   before = database.position;
-  await database.transaction((transaction) => transaction.run(sql`INSERT INTO item VALUES (1)`), {
+  await database.transactionAsync(async (transaction) => transaction.run(sql`INSERT INTO item VALUES (1)`), {
     timeoutMs: 120_000,
   });
 } while (database.position - before !== 1);

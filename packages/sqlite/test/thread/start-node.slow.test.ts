@@ -96,6 +96,21 @@ describe('the node of a database', () => {
     await other.close();
   });
 
+  test('releases the write lease of its former process, which no other node is there to report', async (t) => {
+    const peers = await freeAddresses(1);
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
+    const migrations = { '001': 'CREATE TABLE item (text)' };
+    const own = { id: 1, address: peers[0] ?? '', peers, directory: open.directoryOf(1), config: CONFIG, migrations };
+    const former = new NodeProcess(t, [new URL('paced-process.ts', import.meta.url), JSON.stringify(own)]);
+    await former.nextMessage();
+    await former.kill();
+    const database = await open(1, own);
+    const before = database.position;
+    await database.run(INSERT, { timeoutMs: 120_000 });
+    // At most the release, a request and the write. An expiry would take all requests and the write.
+    assert.ok(database.position - before <= REQUESTS_MAX);
+  });
+
   test("reports health, and rejects membership changes with the library's errors", async (t) => {
     const open = await newCluster(t, 1);
     await (await open(1)).close();
