@@ -183,6 +183,15 @@ describe('an offered lease', () => {
     assert.equal(await writeOnOther(), 1);
   });
 
+  test('follows only a remote transaction if no consensus thread could release it', async (t) => {
+    const { nodes, holder, entriesAfter, writeOnOther } = await openTwo(t, { offersOnlyAfterRemote: true });
+    assert.deepEqual(await entriesAfter(PACE_MS, PACE_MS), [2, 2]);
+    holder.advance(PACE_MS);
+    await Promise.all([KINDS.remote(holder), applyAll(nodes)]);
+    assert.deepEqual(await entriesAfter(PACE_MS), [1]);
+    assert.equal(await writeOnOther(), 1);
+  });
+
   test('does not exist in a queue that does not linger, like that of a tenant', async (t) => {
     const { holder, entriesAfter, writeOnOther } = await openTwo(t, { lingerMs: 0 });
     assert.deepEqual(await entriesAfter(PACE_MS, PACE_MS), [2, 2]);
