@@ -34,34 +34,6 @@ export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
     test: 'packages/sqlite/test/cluster-time.slow.test.ts',
   },
   {
-    name: 'sqlite-begin-under-released-lease',
-    bug: 'A transaction begins under a kept lease, although the consensus thread has claimed the offer and released it.',
-    origin: 'the rules of an offered lease in docs/internals/sqlite.md',
-    patches: [
-      {
-        file: 'packages/sqlite/src/replica/write-lease.ts',
-        search: '&& !claim(this.#offer);',
-        replace: '&& !claim(this.#offer) && false;',
-      },
-    ],
-    options,
-    outcomes: ['crash'],
-  },
-  {
-    name: 'sqlite-release-of-used-lease',
-    bug: 'The consensus thread releases an offered lease, although a transaction has claimed it.',
-    origin: 'the rules of an offered lease in docs/internals/sqlite.md',
-    patches: [
-      {
-        file: 'packages/sqlite/src/node/thread/lease-renewer.ts',
-        search: 'const isUnused = claim(offer);',
-        replace: 'const isUnused = claim(offer) || true;',
-      },
-    ],
-    options,
-    outcomes: ['crash'],
-  },
-  {
     name: 'sqlite-error-from-stale-state',
     bug: 'An error that rolls back the whole SQLite transaction is reported without a log entry.',
     origin: 'release 0.2.0, where valid inserts on followers failed a deferred foreign key',

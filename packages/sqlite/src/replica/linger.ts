@@ -1,65 +1,57 @@
 /**
- * Predicts whether a caller is about to write again. After each confirmed entry, the writer **lingers**: it waits before
- * it gives up its turn to write (the write token, see write-token.ts). Other nodes must bear that wait, so it lasts only
- * one timer tick, unless the writer has offered them its lease (write-lease.ts).
+ * Predicts whether a caller is about to write again. Callers often send their next write as soon as the previous one is
+ * confirmed. So the writer **lingers** after each confirmed entry: it waits briefly before it gives up its turn to
+ * write (the write token, see write-token.ts). A transaction that arrives during that wait is a **follow-up**. The
+ * writer then expects another follow-up after its next entry.
  */
-import type { TimerHandle } from 'zlayer-consensus/ports';
-import type { Time } from '../system/pause.ts';
+import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 import type { Work } from './waiting-transaction.ts';
 
-/** How long a node that writes alone keeps its write lease for the next transaction. */
-export const LINGER_MS = 250;
 /**
- * The same for a node without a consensus thread, which cannot release the lease while its application is blocked. The
- * time covers the round trip of a remote client.
+ * How long a node keeps the write token after a remote client's commit, because the client needs a network round trip
+ * to send its next transaction. This applies only if no other node has written recently.
  */
-export const THREADLESS_LINGER_MS = 10;
+export const REMOTE_LINGER_MS = 10;
+
+/**
+ * The wait for a `local` caller lasts one timer tick. The wait for a `remote` caller lasts `REMOTE_LINGER_MS`, but
+ * keeps the token only until another node wants it.
+ */
+type Caller = 'local' | 'remote';
 
 export class Linger {
-  readonly #time: Time;
-  readonly #lingerMs: number;
+  readonly #timers: Timers;
   readonly #onExpired: () => void;
-  #wait: { readonly timer: TimerHandle; readonly isOffered: boolean } | null = null;
-  #committedMs = Number.NEGATIVE_INFINITY;
+  #wait: { readonly caller: Caller; readonly timer: TimerHandle } | null = null;
   #expectsFollowUp = false;
-  #isPaced = false;
 
-  /** `lingerMs` is the wait with an offered lease. `onExpired` is called when a wait has lasted its full time. */
-  constructor(time: Time, lingerMs: number, onExpired: () => void) {
-    this.#time = time;
-    this.#lingerMs = lingerMs;
+  /** `onExpired` is called when a wait has lasted its full time. */
+  constructor(timers: Timers, onExpired: () => void) {
+    this.#timers = timers;
     this.#onExpired = onExpired;
   }
 
-  /**
-   * A transaction that arrives during a wait of one tick is a **follow-up**. This is true from a follow-up until the
-   * writer appends an entry that commits transactions.
-   */
+  /** True from a follow-up until the writer appends an entry that commits transactions. */
   get expectsFollowUp(): boolean {
     return this.#expectsFollowUp;
   }
 
-  /** True if the latest transaction arrived within `lingerMs` of a commit that could have kept the lease for it. */
-  get isPaced(): boolean {
-    return this.#isPaced;
-  }
-
   /** True if the writer should keep the write token even if it has nothing to write. */
   keepsToken(isWantedByOthers: boolean): boolean {
-    return this.#wait !== null && !(this.#wait.isOffered && isWantedByOthers);
+    if (this.#wait === null) {
+      return false;
+    }
+    return this.#wait.caller === 'local' || !isWantedByOthers;
   }
 
   /** Starts the wait, in place of an earlier one. Call it when an entry has been confirmed. */
-  start({ isShared, isOffered }: { readonly isShared: boolean; readonly isOffered: boolean }): void {
-    this.cancel();
-    if (isShared) {
-      this.#committedMs = this.#time.clock.nowMs();
-    }
-    const timer = this.#time.timers.setTimer(isOffered ? this.#lingerMs : 0, () => {
+  start(caller: Caller): void {
+    this.#wait?.timer.cancel();
+    const timer = this.#timers.setTimer(caller === 'remote' ? REMOTE_LINGER_MS : 0, () => {
       this.#wait = null;
       this.#onExpired();
     });
-    this.#wait = { timer, isOffered };
+    this.#wait = { caller, timer };
   }
 
   cancel(): void {
@@ -69,8 +61,7 @@ export class Linger {
 
   /** Call for every new transaction. */
   onQueued(): void {
-    this.#isPaced = this.#time.clock.nowMs() - this.#committedMs < this.#lingerMs;
-    if (this.#wait?.isOffered === false) {
+    if (this.#wait !== null) {
       this.#expectsFollowUp = true;
     }
   }

@@ -3,7 +3,6 @@
  * lease for reads. `WriteToken` separately tracks who has the lease according to the log, where it may have expired.
  * docs/internals/sqlite.md has a diagram of the states.
  */
-import type { LogIndex } from 'zlayer-consensus';
 import type { Time } from '../system/pause.ts';
 import { encodeEnvelope } from './envelope.ts';
 import { RENEWAL_INTERVAL_MS } from './write-token.ts';
@@ -21,26 +20,6 @@ export type Lease =
 
 const NO_LEASE: Lease = { type: 'none' };
 
-/**
- * A commit that keeps the lease for a transaction which has yet to arrive **offers** it to the other nodes: the consensus
- * thread releases the lease as soon as the log has any other new entry, even while the application is blocked.
- */
-export interface LeaseOffer {
-  readonly writerId: string;
-  /** The index of the commit, if the log gets no other entry first. It also identifies the offer. */
-  readonly index: LogIndex;
-  /** One word of shared memory, which holds `index` until the offer is claimed. */
-  readonly word: BigInt64Array;
-}
-
-/**
- * Returns true for only the first thread that calls it. The consensus thread claims an offer to release the lease, and
- * the writer to use it, so no transaction begins under a released lease.
- */
-export function claim({ word, index }: LeaseOffer): boolean {
-  return Atomics.compareExchange(word, 0, BigInt(index), 0n) === BigInt(index);
-}
-
 export interface LeaseRenewals {
   /**
    * Appends `renewal` to the log at intervals, even while this thread is blocked. It stops when `stopRenewing` is
@@ -48,8 +27,6 @@ export interface LeaseRenewals {
    */
   readonly startRenewing: (renewal: Uint8Array, limitMs: number) => void;
   readonly stopRenewing: () => void;
-  /** Stops the renewals too. A release follows the entries that were appended before this call. */
-  readonly offer: (offer: LeaseOffer) => void;
 }
 
 /** Holds the state of the lease, and has it renewed only in the state `inUse`. */
@@ -58,8 +35,6 @@ export class WriteLease {
   readonly #renewals: LeaseRenewals;
   readonly #clock: Time['clock'];
   #state: Lease = NO_LEASE;
-  #word: BigInt64Array | null = null;
-  #offer: LeaseOffer | null = null;
 
   constructor(writerId: string, renewals: LeaseRenewals, clock: Time['clock']) {
     this.#writerId = writerId;
@@ -73,29 +48,6 @@ export class WriteLease {
 
   get isInUse(): boolean {
     return this.#state.type === 'inUse';
-  }
-
-  /** True from `offer` until `takeBack`, even if the lease has been released. */
-  get isOffered(): boolean {
-    return this.#offer !== null;
-  }
-
-  /** Call right after appending the commit that keeps the lease. */
-  offer(index: LogIndex): void {
-    this.#word ??= new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
-    Atomics.store(this.#word, 0, BigInt(index));
-    this.#offer = { writerId: this.#writerId, index, word: this.#word };
-    this.#renewals.offer(this.#offer);
-  }
-
-  /** Withdraws the offer, if there is one. If the lease has been released, this ends it and returns false. */
-  takeBack(): boolean {
-    const isReleased = this.#offer !== null && !claim(this.#offer);
-    this.#offer = null;
-    if (isReleased) {
-      this.end();
-    }
-    return !isReleased;
   }
 
   take(): void {
@@ -126,9 +78,9 @@ export class WriteLease {
   }
 
   #becomeUnused(state: Lease): void {
-    const isRenewed = this.isInUse && !this.isOffered;
+    const wasInUse = this.isInUse;
     this.#state = state;
-    if (isRenewed) {
+    if (wasInUse) {
       this.#renewals.stopRenewing();
     }
   }

@@ -10,7 +10,6 @@ function recordedLease(): { readonly lease: WriteLease; readonly calls: readonly
   const renewals = {
     startRenewing: (_renewal: Uint8Array, limitMs: number) => calls.push(`start ${limitMs}`),
     stopRenewing: () => calls.push('stop'),
-    offer: () => calls.push('offer'),
   };
   return { lease: new WriteLease('0123456789abcdef', renewals, SYSTEM_TIME.clock), calls };
 }
@@ -24,17 +23,6 @@ describe('the renewals of the write lease', () => {
     lease.keep(0);
     lease.end();
     assert.deepEqual(calls, ['start 1000', 'stop']);
-  });
-
-  test('need no further call to stop them after an offer', () => {
-    const { lease, calls } = recordedLease();
-    lease.use(1000);
-    lease.offer(5);
-    lease.keep(0);
-    lease.takeBack();
-    lease.use(1000);
-    lease.end();
-    assert.deepEqual(calls, ['start 1000', 'offer', 'start 1000', 'stop']);
   });
 
   test('restart for a further transaction only after an interval, or for another limit', (t) => {

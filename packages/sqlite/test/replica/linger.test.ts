@@ -1,19 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { LINGER_MS, Linger } from '../../src/replica/linger.ts';
+import { Linger, REMOTE_LINGER_MS } from '../../src/replica/linger.ts';
 import { SYSTEM_TIME } from '../../src/system/pause.ts';
 import { mockTime } from '../support/mock-time.ts';
 
-const PLAIN = { isShared: false, isOffered: false };
-const OFFERED = { isShared: true, isOffered: true };
-
 describe('the linger', () => {
-  test('keeps the token from other nodes only for its wait of one tick', (t) => {
+  test('keeps the token from other nodes for a local caller, but not for a remote one', (t) => {
     mockTime(t);
-    const linger = new Linger(SYSTEM_TIME, LINGER_MS, () => undefined);
-    linger.start(PLAIN);
+    const linger = new Linger(SYSTEM_TIME.timers, () => undefined);
+    linger.start('local');
     assert.equal(linger.keepsToken(true), true);
-    linger.start(OFFERED);
+    linger.start('remote');
     assert.equal(linger.keepsToken(true), false);
     assert.equal(linger.keepsToken(false), true);
   });
@@ -21,24 +18,22 @@ describe('the linger', () => {
   test('expires only at the end of its latest wait', (t) => {
     const advance = mockTime(t);
     const onExpired = t.mock.fn();
-    const linger = new Linger(SYSTEM_TIME, LINGER_MS, onExpired);
-    linger.start(PLAIN);
-    linger.start(OFFERED);
-    advance(LINGER_MS - 1);
+    const linger = new Linger(SYSTEM_TIME.timers, onExpired);
+    linger.start('local');
+    linger.start('remote');
+    advance(REMOTE_LINGER_MS - 1);
     assert.equal(onExpired.mock.callCount(), 0);
     advance(1);
     assert.equal(onExpired.mock.callCount(), 1);
     assert.equal(linger.keepsToken(false), false);
   });
 
-  test('expects a follow-up from a transaction during a wait of one tick until an entry commits', (t) => {
+  test('expects a follow-up from a transaction during the wait until an entry commits', (t) => {
     mockTime(t);
-    const linger = new Linger(SYSTEM_TIME, LINGER_MS, () => undefined);
-    linger.onQueued();
-    linger.start(OFFERED);
+    const linger = new Linger(SYSTEM_TIME.timers, () => undefined);
     linger.onQueued();
     assert.equal(linger.expectsFollowUp, false);
-    linger.start(PLAIN);
+    linger.start('local');
     linger.onQueued();
     linger.onAppended(undefined);
     linger.onAppended({ type: 'begin', mayJoin: true });

@@ -211,8 +211,6 @@ describe('transactions on several nodes', () => {
       startRenewing: nothing,
       stopRenewing: nothing,
       appliedState: () => new Uint8Array(4),
-      offer: nothing,
-      appliedIndex: () => 0,
       isOnlyMember: () => false,
     };
     const queue = new TransactionQueue(Replica.open(file), log, { waitingMax: 1 });

@@ -11,7 +11,6 @@ import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { Donor } from '../../src/node/copy/donor.ts';
 import { InPlaceState } from '../../src/node/copy/in-place-state.ts';
 import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
-import { REQUESTS_MAX } from '../../src/replica/write-token.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone, SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
@@ -78,37 +77,6 @@ describe('the node of a database', () => {
     await holder.kill();
     await other.run(INSERT, options);
     assert.deepEqual(other.execute(sql`SELECT text FROM item`).rows, [['a']]);
-  });
-
-  test('releases the write lease that it has kept for a paced transaction while its application blocks', async (t) => {
-    const peers = await freeAddresses(2);
-    const open = await newCluster(t, 2, IN_THIS_THREAD);
-    const migrations = { '001': 'CREATE TABLE item (text)' };
-    const own = { id: 1, address: peers[0], peers, directory: dirname(newPath(t)), config: CONFIG, migrations };
-    const holder = new NodeProcess(t, [new URL('paced-process.ts', import.meta.url), JSON.stringify(own)]);
-    const other = await open(2, { address: peers[1] ?? '', peers });
-    await holder.nextMessage();
-    const options = { timeoutMs: 120_000 };
-    const before = await other.read(() => other.position, options);
-    await other.run(INSERT, options);
-    // The request, the release and the write. An expiry would take all requests and the write.
-    assert.ok(other.position - before <= REQUESTS_MAX);
-    await other.close();
-  });
-
-  test('releases the write lease of its former process, which no other node is there to report', async (t) => {
-    const peers = await freeAddresses(1);
-    const open = await newCluster(t, 1, IN_THIS_THREAD);
-    const migrations = { '001': 'CREATE TABLE item (text)' };
-    const own = { id: 1, address: peers[0] ?? '', peers, directory: open.directoryOf(1), config: CONFIG, migrations };
-    const former = new NodeProcess(t, [new URL('paced-process.ts', import.meta.url), JSON.stringify(own)]);
-    await former.nextMessage();
-    await former.kill();
-    const database = await open(1, own);
-    const before = database.position;
-    await database.run(INSERT, { timeoutMs: 120_000 });
-    // At most the release, a request and the write. An expiry would take all requests and the write.
-    assert.ok(database.position - before <= REQUESTS_MAX);
   });
 
   test("reports health, and rejects membership changes with the library's errors", async (t) => {

@@ -11,7 +11,6 @@ import { needsParts } from '../batch-entry.ts';
 import { decodeEnvelope, encodeEnvelope } from '../envelope.ts';
 import type { ApplyOutcome } from '../replica.ts';
 import type { TransactionQueue } from '../transaction-queue.ts';
-import type { LeaseOffer } from '../write-lease.ts';
 import type { HealthReporter } from './file-health.ts';
 import type { StoredDatabase } from './stored-database.ts';
 
@@ -25,8 +24,6 @@ export interface Proposer extends HealthReporter {
    * write lease is not renewed.
    */
   renewLease?(renewal: Uint8Array | null, limitMs: number): void;
-  /** See `LeaseRenewer.offer`. */
-  offerLease?(offer: LeaseOffer): void;
 }
 
 /** Maximum number of parts of a large batch in flight. */
