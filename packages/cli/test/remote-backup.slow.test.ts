@@ -77,6 +77,7 @@ describe('backup without a directory', () => {
     assert.deepEqual(readFileSync(file), readFileSync(local));
     assert.match(JSON.stringify(follower.raft.runtime.registry.history), /operator at 127.0.0.1 requested backup/);
 
+    await Promise.all([leader, ...followers].map((node) => node.shutdown()));
     const { options } = await singleNode('restored', root);
     await restore(file, options);
     const restored = await startNode({ ...options, app });
@@ -97,8 +98,10 @@ describe('backup without a directory', () => {
       return node;
     };
     const [first, second] = [await singleNode('first', root), await singleNode('second', root)];
-    await (await start(first)).propose(7);
+    const source = await start(first);
+    await source.propose(7);
     assert.equal((await runCommand(['backup', '--to', join(root, 'backup'), ...first.connection])).code, 0);
+    await source.shutdown();
     await restore(join(root, 'backup'), second.options);
     await start(second);
     assert.equal((await runCommand(['query', '--raw', '"a"', ...second.connection])).output, '7\n');

@@ -67,8 +67,9 @@ class Deployment {
     return file;
   }
 
-  /** Restores a backup as the only node of another cluster, and returns its rows. */
+  /** Kills all nodes, restores a backup as the only node of another cluster, and returns its rows. */
   async restored(file: string): Promise<readonly User[]> {
+    await Promise.all(this.#nodes.values().map((node) => node.kill()));
     const [address = ''] = await freeAddresses(1);
     const directory = `${file}-restored`;
     await restoreBackup({ file, directory, nodeId: 9, address });
