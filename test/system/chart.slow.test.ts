@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:https';
+import { createServer } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
@@ -267,7 +268,7 @@ describe('the Helm chart', { skip }, () => {
     const statuses = [503, 200, 500, 200];
     const requests: string[] = [];
     const certificate = makeCertificate('api');
-    const server = createServer(certificate, async (request, response) => {
+    const server = createTlsServer(certificate, async (request, response) => {
       requests.push([request.method, request.url, request.headers.authorization, await text(request)].join(' ').trim());
       response.writeHead(statuses.shift() ?? 500).end();
     }).listen(0, '127.0.0.1');
