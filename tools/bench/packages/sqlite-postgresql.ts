@@ -18,9 +18,11 @@ import {
   alternate,
   chosenCases,
   chosenLevels,
+  type LoadRunner,
   runLength,
   type Scenario,
   type ScenarioSettings,
+  warmUpCalls,
 } from '../support/scenario.ts';
 import type { EmptySqlMethods } from './empty-sql-process.ts';
 import { startCluster } from './sqlite-cluster.ts';
@@ -38,6 +40,12 @@ const CASES = [
 ] as const;
 
 const FILL: LoadOptions = { inFlight: CALLERS_MAX, length: { operations: FIRST_ROWS } };
+
+/** The first inserts of one caller, on servers that are started for each round. */
+const NEW_PROCESSES = { name: 'new processes', inFlight: 1 };
+
+/** `@libsql/client` gets this share of a warm-up, because the whole one would take it twelve minutes. */
+const REMOTE_WARM_UP_SHARE = 1 / 10;
 
 const FIXED_RATE_CASES = CASES.map(({ name }) => ({ name: `${CALLS_PER_SECOND}/s ${name}`, operation: name }));
 
@@ -129,12 +137,33 @@ async function measureAtFixedRate(
   return await compareAtFixedRate(settings, name, systems);
 }
 
+function measureNewProcesses(settings: ScenarioSettings): Promise<Figure[]> {
+  let count = 0;
+  const postgresql = async (load: LoadOptions): Promise<LoadResult> => {
+    await using servers = await startPostgresql(CALLERS_MAX);
+    await servers.pool.query(POSTGRESQL_SCHEMA);
+    const { insert } = postgresqlOperations(servers.pool);
+    return await runLoad(() => insert(++count), load);
+  };
+  const embedded = async (load: LoadOptions): Promise<LoadResult> => {
+    await using cluster = await startCluster();
+    return await cluster.load('insert', load);
+  };
+  return compareWithFirst(settings, NEW_PROCESSES, [
+    { name: 'PostgreSQL', run: postgresql },
+    { name: 'embedded', run: embedded },
+  ]);
+}
+
 /** Returns the rate of each system, and then its ratio to that of the first, which is PostgreSQL. */
 async function compareWithFirst(
   settings: ScenarioSettings,
   { name, inFlight }: { readonly name: string; readonly inFlight: number },
-  systems: readonly { readonly name: string; readonly run: (load: LoadOptions) => Promise<LoadResult> }[],
+  systems: readonly { readonly name: string; readonly run: LoadRunner; readonly warmUpShare?: number }[],
 ): Promise<Figure[]> {
+  for (const { run, warmUpShare = 1 } of name === NEW_PROCESSES.name ? [] : systems) {
+    await run({ inFlight, length: { operations: Math.ceil(warmUpShare * warmUpCalls(settings, inFlight)) } });
+  }
   const load = { inFlight, length: runLength(settings) };
   // The first round is a warm-up.
   const rounds = await alternate(systems, settings.repeats + 1, ({ run }) => run(load));
@@ -153,6 +182,9 @@ export const sqlitePostgresql: Scenario = {
     for (const each of chosenCases(settings, FIXED_RATE_CASES)) {
       yield* await measureAtFixedRate(settings, each);
     }
+    if (chosenCases(settings, [NEW_PROCESSES]).length > 0) {
+      yield* await measureNewProcesses(settings);
+    }
     await using postgresql = await startPostgresql(CALLERS_MAX);
     const [address = ''] = await freeAddresses(1);
     await using cluster = await startCluster({}, [address]);
@@ -164,11 +196,16 @@ export const sqlitePostgresql: Scenario = {
       runLoad(() => operations[operation](++count), load);
     const reference = { name: `PostgreSQL ${postgresql.version}`, run: remote(postgresqlOperations(postgresql.pool)) };
     const embedded = { name: 'embedded', run: cluster.load };
+    const libsql = (name: string, server: string) => ({
+      name,
+      run: remote(libsqlOperations(connect(server))),
+      warmUpShare: REMOTE_WARM_UP_SHARE,
+    });
     const systems = [
       reference,
       embedded,
-      { name: '@libsql/client', run: remote(libsqlOperations(connect(address))) },
-      { name: '@libsql/client, empty server', run: remote(libsqlOperations(connect(emptyServer.address))) },
+      libsql('@libsql/client', address),
+      libsql('@libsql/client, empty server', emptyServer.address),
     ];
     for (const { run } of [reference, embedded]) {
       await run('insert', FILL);

@@ -49,6 +49,19 @@ export function runLength({ isQuick, seconds }: ScenarioSettings): RunLength {
   return { durationMs: 1000 * (seconds ?? (isQuick ? 0.2 : 1.5)) };
 }
 
+const WARM_UP_CALLS = 20_000;
+const WARM_UP_CALLS_MAX = 150_000;
+const WARM_UP_BYTES_MAX = WARM_UP_CALLS_MAX * 4096;
+
+/**
+ * V8 optimizes per-batch code only after tens of thousands of batches, and the segments of a log first have to grow. The
+ * warm-up of a comparison is therefore counted in calls, and has more of them for larger batches.
+ */
+export function warmUpCalls({ isQuick }: ScenarioSettings, inFlight: number, bytes: number = 256): number {
+  const calls = Math.min(WARM_UP_CALLS * Math.sqrt(inFlight), WARM_UP_CALLS_MAX, WARM_UP_BYTES_MAX / bytes);
+  return isQuick ? inFlight : Math.round(calls);
+}
+
 /** Filters a scenario's concurrency levels by `--in-flight`. */
 export function chosenLevels({ inFlight }: ScenarioSettings, levels: readonly number[]): readonly number[] {
   return inFlight.length === 0 ? levels : levels.filter((level) => inFlight.includes(level));

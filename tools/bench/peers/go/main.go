@@ -40,6 +40,7 @@ var errRejected = errors.New("rejected")
 var starters = map[string]func(params) (member, error){
 	"hashicorp":           startHashicorp,
 	"hashicorp-documents": startHashicorpDocuments,
+	"hashicorp-ledger":    startHashicorpLedger,
 	"etcd":                startEtcd,
 }
 
