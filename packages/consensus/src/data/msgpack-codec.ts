@@ -100,14 +100,31 @@ export class ValueCodec {
 
   /** Encodes `value`, and reserves `headBytes` before it for the caller to fill in. */
   encode(value: unknown, headBytes: number = 0): Uint8Array {
-    const writer = this.#writer ?? new ValueWriter(this.#rules);
-    this.#writer = null;
+    const writer = this.#takeWriter();
     const end = this.encodeAt(writer, 0, value);
     // Copy the result, because the writer reuses its buffer.
     const copy = this.#slabs.take(headBytes + end);
     copy.set(new Uint8Array(writer.output.buffer, 0, end), headBytes);
-    this.#writer = end > REUSED_BYTES_MAX ? null : writer;
+    this.#keepWriter(writer, end);
     return copy;
+  }
+
+  /** Encodes `value` as a string with one character per byte. */
+  encodeAsLatin1(value: unknown): string {
+    const writer = this.#takeWriter();
+    const end = this.encodeAt(writer, 0, value);
+    this.#keepWriter(writer, end);
+    return writer.output.toString('latin1', 0, end);
+  }
+
+  #takeWriter(): ValueWriter {
+    const writer = this.#writer ?? new ValueWriter(this.#rules);
+    this.#writer = null;
+    return writer;
+  }
+
+  #keepWriter(writer: ValueWriter, usedBytes: number): void {
+    this.#writer = usedBytes > REUSED_BYTES_MAX ? null : writer;
   }
 
   /** Encodes `value` at the offset `start` of the writer's output, and returns its end. */
