@@ -8,7 +8,7 @@ import type { NodeMethods } from '../support/node-methods.ts';
 import { ACCOUNT_IDS, type LedgerApp, type LedgerStore, ledgerApp } from './ledger.ts';
 import type { MemberMethods } from './systems.ts';
 
-let node: AppNode<LedgerApp>;
+let node: AppNode<LedgerApp> & { readonly ready: Promise<unknown> };
 let count = 0;
 
 async function transfer(): Promise<void> {
