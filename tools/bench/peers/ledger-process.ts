@@ -16,7 +16,7 @@ async function transfer(): Promise<void> {
   const [from = '', to = ''] = [count, 7 * count + 1].map((number) => ACCOUNT_IDS[number % ACCOUNT_IDS.length]);
   const result = await node.commands.transfer({ from, to, cents: 5 }, { idempotencyKey: randomUUID() });
   if (!result.ok) {
-    throw new Error(`a transfer was rejected with ${result.error.code}`);
+    throw new Error(`a transfer was rejected with ${JSON.stringify(result)}`);
   }
 }
 

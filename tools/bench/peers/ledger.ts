@@ -1,6 +1,6 @@
 /** The transfer of a ledger, on each store of typed commands. `go/ledger.go` does the same work. */
 import { join } from 'node:path';
-import { appBuilder, reject } from 'zlayer-consensus/app';
+import { type App, appBuilder, type Command, reject } from 'zlayer-consensus/app';
 import { lmdbApp, type StateReadTransaction, type StateTransaction, table, tableBuilder } from 'zlayer-consensus-lmdb';
 import { z } from 'zod';
 
@@ -92,7 +92,15 @@ function onHandKeptRows(directory: string) {
 export type LedgerStore = 'in memory' | 'declared tables' | 'hand-kept rows';
 
 /** The applications differ in their state, and have the same commands. */
-export type LedgerApp = ReturnType<typeof inMemory>;
+export type LedgerApp = App<unknown, { open: Call<string, void>; transfer: Call<Transfer, number> }, object>;
+
+type Call<Input, Returned> = Command<unknown, Input, Input, Returned>;
+
+interface Transfer {
+  from: string;
+  to: string;
+  cents: number;
+}
 
 export function ledgerApp(store: LedgerStore, directory: string): LedgerApp {
   const apps = { 'in memory': inMemory, 'declared tables': onDeclaredTables, 'hand-kept rows': onHandKeptRows };
