@@ -16,6 +16,14 @@ type Release = UsersNodeOptions['release'];
 const USER_COUNT = 12_000;
 const VOTERS = [1, 2, 3];
 
+/** Compares row by row, because the diff of two long lists can take all the memory of a machine. */
+function assertSameRows(actual: readonly User[], expected: readonly User[]): void {
+  assert.equal(actual.length, expected.length);
+  for (const [at, row] of expected.entries()) {
+    assert.deepEqual(actual[at], row);
+  }
+}
+
 class Deployment {
   readonly root = temporaryDirectory();
   readonly addresses: readonly string[];
@@ -86,8 +94,8 @@ class Deployment {
       return new Set(contents.map(({ checksum }) => checksum)).size === 1;
     });
     for (const { all, byMail } of contents) {
-      assert.deepEqual(
-        byMail,
+      assertSameRows(
+        byMail ?? assert.fail('the index is not active'),
         all.toSorted((one, other) => (one.mail < other.mail ? -1 : 1)),
       );
     }
@@ -130,8 +138,8 @@ test('an index has every row on every node after upgrades, rollbacks, a join, re
   isLoading = false;
   await load;
 
-  assert.deepEqual(await deployment.agreedRows([...VOTERS, 5]), expected);
+  assertSameRows(await deployment.agreedRows([...VOTERS, 5]), expected);
   await assert.rejects(commands.setMail({ id: 0, mail: 'm1' }), /another row has/);
-  assert.deepEqual(await deployment.restored(await deployment.backUp('late')), expected);
+  assertSameRows(await deployment.restored(await deployment.backUp('late')), expected);
   assert.equal((await deployment.restored(early)).length, USER_COUNT);
 });

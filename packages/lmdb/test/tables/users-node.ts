@@ -41,6 +41,8 @@ const CALLS = {
     return { all, byMail, checksum: (await checksum?.())?.value };
   },
   async snapshot() {
+    // A follower may not have applied the last write yet.
+    await node.ensureLinearizable();
     await node.raft.trigger().snapshot();
     return node.raft.runtime.identity.local.clusterId;
   },
