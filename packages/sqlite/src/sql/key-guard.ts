@@ -60,10 +60,6 @@ export class KeyGuard {
    * @throws TypeError if the statement must not run, because rows have lost their parent or REPLACE would not cascade
    */
   readonly before = ({ statement, written }: CheckedStatement): void => {
-    const isRecording = this.#pragma !== 'off';
-    if (!isRecording && this.#logs.size === 0) {
-      return;
-    }
     const text = statement.sourceSQL;
     if (CHANGES_SCHEMA.test(text)) {
       this.#dropTriggers();
@@ -72,7 +68,7 @@ export class KeyGuard {
       return;
     }
     for (const [table, access] of written) {
-      const mayRemove = isRecording && access === 'change';
+      const mayRemove = this.#pragma !== 'off' && access === 'change';
       const needsKeys = mayRemove || this.#pragma === 'on' || this.#logs.size > 0;
       for (const key of needsKeys ? this.#keys.of(foldName(table)).filter(({ isPresent }) => isPresent) : []) {
         this.#checkReplace(key, text);

@@ -226,6 +226,32 @@ test('the referencing table is not read unless a removed key comes back', () => 
   connection.close();
 });
 
+test('the foreign keys are read once for all statements between two changes of the schema', (t) => {
+  const prepare = t.mock.method(DatabaseSync.prototype, 'prepare');
+  const countReads = (script: string): number => {
+    prepare.mock.resetCalls();
+    migrate(CASCADING, script);
+    return prepare.mock.calls.filter((call) => call.arguments[0].includes('foreign_key_list')).length;
+  };
+  assert.equal(countReads(DELETE.repeat(5)), 1);
+  assert.equal(countReads(`${DELETE} CREATE TABLE other (a); ${DELETE}`), 2);
+  assert.equal(countReads(`PRAGMA foreign_keys = OFF; ${DELETE} ${INSERT}`), 0);
+});
+
+test('a foreign key is guarded although a rollback makes the version of the schema repeat', () => {
+  const schema = CASCADING.replace(/(CREATE TABLE|INSERT INTO) api_key .*/g, '');
+  const undone = `SAVEPOINT a; CREATE TABLE other (a); ${DELETE} ROLLBACK TO a`;
+  const create = 'CREATE TABLE api_key (account REFERENCES account); INSERT INTO api_key VALUES (3)';
+  for (const parts of [[create], ['PRAGMA foreign_keys = OFF', create, 'PRAGMA foreign_keys = ON']]) {
+    assert.throws(() => migrate(schema, undone, ...parts, DELETE + INSERT), ANOTHER_PARENT, parts.join());
+  }
+});
+
+test('a rollback to a savepoint brings back the guard of a table that was dropped', () => {
+  const script = `SAVEPOINT a; DROP TABLE api_key; ${DELETE} ROLLBACK TO a; ${DELETE} ${INSERT}`;
+  assert.throws(() => migrate(CASCADING, script), ANOTHER_PARENT);
+});
+
 test('the end of a deferral ends its exception', () => {
   const script = `PRAGMA defer_foreign_keys = ON; PRAGMA defer_foreign_keys = OFF; ${DELETE} ${INSERT}`;
   assert.throws(() => migrate(accounts(''), script), ANOTHER_PARENT);
