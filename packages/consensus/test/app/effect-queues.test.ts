@@ -91,8 +91,11 @@ test('the status counts backlogs for a twentieth of the time, and shows no resul
   const registry = { effects: new Map([['mail', effect]]) };
   // Safe: a count uses only these parts of the replica.
   const backlogs = new QueueBacklogs({ handle, registry, store: { readTables } } as never);
-  // A count reads three tables.
-  const pauseMs = 20 * 3;
+  // With a full slice of dead letters, a count takes four reads, and ends after the call that starts it.
+  for (let count = 0; count < ROWS_PER_POLL; count += 1) {
+    add('dead', 'a');
+  }
+  const pauseMs = 20 * 4;
   const shownAfter = async (ms: number): Promise<number | undefined> => {
     add('pending', 'a');
     time.spend(ms);
@@ -100,14 +103,8 @@ test('the status counts backlogs for a twentieth of the time, and shows no resul
     await time.runTurns();
     return shown;
   };
-  await shownAfter(0);
-  assert.equal(await shownAfter(pauseMs - 1), 1);
-  assert.equal(await shownAfter(1), 3);
-  assert.equal(await shownAfter(pauseMs + 10_000), 4);
-  // A count of several slices ends after the call.
-  for (let count = 0; count < ROWS_PER_POLL; count += 1) {
-    add('pending', 'a');
-  }
-  assert.equal(await shownAfter(pauseMs + 10_001), undefined);
-  assert.equal(await shownAfter(0), ROWS_PER_POLL + 5);
+  assert.equal(await shownAfter(0), undefined);
+  assert.deepEqual([await shownAfter(pauseMs - 1), await shownAfter(1), await shownAfter(0)], [1, 1, 3]);
+  assert.equal(await shownAfter(pauseMs + 10_000), 3);
+  assert.deepEqual([await shownAfter(pauseMs + 10_001), await shownAfter(0)], [undefined, 6]);
 });

@@ -67,6 +67,7 @@ for (const [name, bytes, growthBytes] of [
   test(`nothing is projected for a state that ${name}`, async () => {
     const { state, quota, write, writeUntilMeasured } = await start(MIB, bytes);
     await writeUntilMeasured(64 * KIB, growthBytes);
+    state.isMeasurable = false;
     await write(KIB);
     assert.equal(quota.fullness * MIB, state.bytes);
   });
