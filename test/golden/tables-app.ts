@@ -4,8 +4,9 @@
  */
 
 import assert from 'node:assert/strict';
+import { isDeepStrictEqual } from 'node:util';
 import type { NodeApp } from 'zlayer-consensus/app';
-import { table, tableBuilder } from 'zlayer-consensus-lmdb';
+import { type Database, type ReadDatabase, table, tableBuilder } from 'zlayer-consensus-lmdb';
 
 interface Item {
   name: string;
@@ -16,54 +17,88 @@ interface Part {
   number: number;
   code?: string | null;
   isEven: boolean;
+  serial: string;
+  padding: string;
 }
 
-const PARTS_PER_ITEM = 700;
+const PARTS_PER_ITEM = 60;
+/** Makes the parts of one item need three steps of a fill, and takes little room in an archive. */
+const PADDING = ' '.repeat(20_000);
 
 type Calls = {
   readonly commands: { add(item: string): Promise<unknown> };
   readonly queries: { list(input: undefined, options?: object): Promise<readonly string[]> };
 };
 
+const lasting = table<Part>().key('item', 'number').unique('code', ['code']).index('even', ['isEven', 'code']);
+const FIRST_PARTS = lasting.index('number', ['number']);
+const SECOND = {
+  items: table<Item>().key('name'),
+  parts: lasting.index('number', ['number'], { untilVersion: 2 }).unique('serial', ['serial'], { sinceVersion: 2 }),
+};
+
+function partsOf(item: string): Part[] {
+  return Array.from({ length: PARTS_PER_ITEM }, (_, number) => {
+    const code = [{ code: `${item}é${number}` }, { code: null }, {}][number % 3];
+    return { item, number, ...code, isEven: number % 2 === 0, serial: `${number}/${item}`, padding: PADDING };
+  });
+}
+
+/** Checks every row, and every entry of each index. Returns the items. */
+function checkedItems({ items, parts }: ReadDatabase<typeof SECOND>): string[] {
+  const names = Array.from(items.range(), ({ name }) => name);
+  const expected = names.flatMap(partsOf);
+  const sortedBy = (textOf: (part: Part) => string): Part[] =>
+    expected.toSorted((one, other) => Number(textOf(one) > textOf(other)) - Number(textOf(one) < textOf(other)));
+  // The difference that `deepEqual` would print is too long.
+  const check = (name: string, found: unknown, wanted: unknown): void =>
+    assert.ok(isDeepStrictEqual(found, wanted), `${name} has other rows`);
+  const { code, even, serial } = parts.by;
+  check('the table', parts.range().toArray(), expected);
+  check(
+    'code',
+    code.range().toArray(),
+    sortedBy((part) => part.code ?? ''),
+  );
+  check(
+    'even',
+    even.range().toArray(),
+    sortedBy((part) => `${part.isEven} ${part.code ?? ''}`),
+  );
+  check(
+    'serial',
+    serial.range().toArray(),
+    sortedBy((part) => part.serial),
+  );
+  for (const part of expected) {
+    const found = [parts.get(part), serial.get(part), part.code ? code.get({ code: part.code }) : part];
+    check(`a lookup of ${part.serial}`, found, [part, part, part]);
+  }
+  return names;
+}
+
 export function itemsInTables(max: 1 | 2): NodeApp<unknown, Calls> {
-  const parts = table<Part>().key('item', 'number').unique('code', ['code']);
-  const second = parts
-    .index('number', ['number'], { untilVersion: 2 })
-    .index('even', ['isEven', 'code'], { sinceVersion: 2 });
-  const { command, query, define } = tableBuilder({
-    items: table<Item>().key('name'),
-    // Safe: `list` is called only in the second release.
-    parts: max === 1 ? (parts.index('number', ['number']) as unknown as typeof second) : second,
-  });
+  // Safe: `list` is called only in the second release.
+  const first = { ...SECOND, parts: FIRST_PARTS as unknown as typeof SECOND.parts };
+  const { command, query, define } = tableBuilder(max === 1 ? first : SECOND);
   const add = command({
-    run(db, item: string) {
+    run(db, item: string, { version }) {
       db.items.insert({ name: item });
-      for (let number = 0; number < PARTS_PER_ITEM; number += 1) {
-        const code = [{ code: `${item}é${number}` }, { code: null }, {}][number % 3];
-        db.parts.insert({ item, number, ...code, isEven: number % 2 === 0 });
+      for (const part of partsOf(item)) {
+        // The fill skips this row, and the migration corrects it.
+        const isDuplicate = version === 1 && part.number === 1;
+        db.parts.insert(isDuplicate ? { ...part, serial: `0/${item}` } : part);
       }
     },
   });
-  const list = query({
-    run({ items, parts: { by }, parts: all }) {
-      const rows = all.range().toArray();
-      const sizeOf = (isSelected: (row: (typeof rows)[0]) => boolean): number => rows.filter(isSelected).length;
-      for (const row of rows.filter(({ code }) => typeof code === 'string')) {
-        assert.deepEqual(by.code.get({ code: String(row.code) }), row);
-      }
-      assert.equal(
-        by.code.range({ prefix: { code: null } }).toArray().length,
-        sizeOf(({ code }) => typeof code !== 'string'),
-      );
-      for (const isEven of [false, true]) {
-        assert.equal(
-          by.even.range({ prefix: { isEven } }).toArray().length,
-          sizeOf((row) => row.isEven === isEven),
-        );
-      }
-      assert.equal(rows.length, PARTS_PER_ITEM * items.count());
-      return Array.from(items.range(), ({ name }) => name);
-    },
-  });
-  return define({ commands: { add }, queries: { list }, versions: { min: 1, max } });
+  const correctSerials = (db: Database<typeof SECOND>): void => {
+    for (const { name } of db.items.range()) {
+      db.parts.update({ item: name, number: 1 }, (part) => {
+        part.serial = `1/${name}`;
+      });
+    }
+  };
+  const migrations = max === 1 ? undefined : { 2: correctSerials };
+  const list = query({ run: checkedItems });
+  return define({ commands: { add }, queries: { list }, versions: { min: 1, max }, migrations });
 }

@@ -75,7 +75,7 @@ test('the newest release has data of every product', () => {
 for (const name of Object.keys(PRODUCTS).filter((each) => !archivesIn(NEWEST_RELEASE, 'data').includes(each))) {
   test(`${name}: the data that the next release will record can be read`, async (t) => {
     const root = newDirectory(t);
-    await recordData(productNamed(name), root, (await freeAddresses(1))[0] ?? '');
+    await recordData(name, root, (await freeAddresses(1))[0] ?? '');
     for (const source of ['stopped', 'killed', 'restored']) {
       await checkData(root, name, source);
     }
