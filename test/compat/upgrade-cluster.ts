@@ -201,8 +201,8 @@ export class Cluster {
   }
 
   /** Resolves when the node is ready, which is when the next one may be stopped. */
-  async start(id: number, release: Release): Promise<Member> {
-    const member = this.launch(id, release);
+  async start(id: number, release: Release, settings: object = {}): Promise<Member> {
+    const member = this.launch(id, release, settings);
     await member.whenPrinted(/^started$/m);
     await retry(async () => assert.ok((await member.status()).isReady, `node ${id} is not ready`));
     this.serving.set(id, member);

@@ -25,6 +25,9 @@ export interface Audit {
   readonly leased?: readonly number[];
 }
 
+/** The input of the command that overflows the stack, which `Audit` lists like one that throws. No write has this ID. */
+export const OVERFLOW_ID = -1;
+
 /** The divisors have no common factor with the ten by which a host chooses the group. */
 export function writeOf(id: number): Write {
   return { id, isKeyed: id % 3 === 0, throwsFirst: id % 7 === 1, timerMs: id % 7 === 2 ? 1 + (id % 4) * 1000 : null };
@@ -51,7 +54,7 @@ export function checkAudit(source: string, audit: Audit, ids: readonly number[])
   const { kept, fired, results, leased } = audit;
   const timers = withTimer(ids);
   if (kept !== undefined) {
-    expect('commands that threw were not rolled back', notFound(throwing(ids), kept, 0));
+    expect('commands that threw were not rolled back', notFound([...throwing(ids), OVERFLOW_ID], kept, 0));
   }
   if (fired !== undefined && results !== undefined) {
     expect('timers did not fire once', notFound(timers, fired));

@@ -13,7 +13,7 @@ import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
-import { type Audit, checkAudit, checkEffects, notFound, throwing, withTimer } from './upgrade-writes.ts';
+import { type Audit, checkAudit, checkEffects, notFound, OVERFLOW_ID, throwing, withTimer } from './upgrade-writes.ts';
 
 /** The commit of release 0.10.0. Change it after each release. */
 const PREVIOUS_RELEASE = 'ca6db2edb';
@@ -24,6 +24,7 @@ const PRODUCTS_WITH_COMMANDS = ['memory', 'lmdb', 'groups'];
 const PRODUCTS_WITH_KEYS = [...PRODUCTS_WITH_COMMANDS, 'sqlite'];
 /** The others are called over HTTP. */
 const PRODUCTS_WITH_CLIENTS = [...PRODUCTS_WITH_COMMANDS, 'coordination'];
+const OVERFLOW = /Maximum call stack size exceeded/;
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|REPORTS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
@@ -69,6 +70,8 @@ class Upgrade {
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
+  /** True if the log gets a command that overflows the stack. On LMDB, that would stop every node. */
+  readonly #overflows: boolean;
   #lastId = 3;
   /** Clients of the previous release that hold locks while a majority runs; only with `zlayer-coordination`. */
   #lockHolders: Member | null = null;
@@ -76,6 +79,7 @@ class Upgrade {
   constructor(t: TestContext, product: string, cluster: Cluster) {
     this.#product = product;
     this.#cluster = cluster;
+    this.#overflows = product === 'memory';
     t.after(() => this.#saveLogs());
   }
 
@@ -113,7 +117,15 @@ class Upgrade {
     await this.#useNewGroup('use the new group after the upgrade', 2);
     // The outage can outlast the deadline of a call for a lock.
     await this.#releaseLocks();
+    if (this.#overflows) {
+      await this.#step('overflow the stack', () => this.#overflow());
+    }
     await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
+    if (this.#overflows) {
+      // Only the snapshot of this graceful stop covers the overflow.
+      await this.#step('return node 1 after the overflow', () => this.#cluster.replace(1, 'previous'));
+      await this.#step('upgrade node 1 again', () => this.#cluster.replace(1, 'current'));
+    }
     await this.#holdLocks();
     await this.#step('upgrade the client', () => this.#useClient('current'));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
@@ -157,6 +169,22 @@ class Upgrade {
     return start;
   }
 
+  /** Resolves when each node has saved a checksum after the overflow, and so can replay it without an operator. */
+  async #overflow(): Promise<void> {
+    const caller = this.#cluster.member(1);
+    await assert.rejects(caller.call('overflow', OVERFLOW_ID), { code: 'APPLY_FAILED', message: OVERFLOW });
+    const index = await caller.call<number>('appliedIndex');
+    for (const member of this.#cluster.serving.values()) {
+      await retry(async () => assert.ok((await member.call<number>('checksumIndex')) >= index));
+    }
+  }
+
+  /** The previous release cannot replay the overflow. */
+  async #checkRefusal(id: number): Promise<void> {
+    const member = this.#cluster.launch(id, 'previous');
+    await assert.rejects(member.whenPrinted(/^started$/m), OVERFLOW);
+  }
+
   /** Each node must run all entries since `start` again, and get the same results. */
   async #killAll(start: ReplayStart): Promise<void> {
     const cluster = this.#cluster;
@@ -169,10 +197,16 @@ class Upgrade {
       assert.ok(coveredIndex <= start.index, `a snapshot of node ${id} covers entries that it should replay`);
       console.log(`${this.#product}: node ${id} replays at least the entries ${start.index + 1} to ${lastIndex}`);
     }
+    if (this.#overflows) {
+      await this.#checkRefusal(1);
+    }
     cluster.keepsLog = false;
-    await Promise.all(ids.map((id) => cluster.start(id, 'current')));
+    await Promise.all(ids.map((id) => cluster.start(id, 'current', { keepsLog: this.#overflows && id === 1 })));
     const expected = throwing(writes).filter((id) => id >= start.writeId);
     assert.ok(expected.length > 0, 'the log lacks commands that threw');
+    if (this.#overflows) {
+      expected.push(OVERFLOW_ID);
+    }
     await this.#audit();
     for (const id of PRODUCTS_WITH_COMMANDS.includes(this.#product) ? ids : []) {
       const { thrown = [] } = await cluster.member(id).call<Audit>('audit');
