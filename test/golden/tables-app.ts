@@ -24,6 +24,8 @@ interface Part {
 const PARTS_PER_ITEM = 60;
 /** Makes the parts of one item need three steps of a fill, and takes little room in an archive. */
 const PADDING = ' '.repeat(20_000);
+/** The part that has the serial of part 0. The fill skips it, and the migration removes it. */
+const DUPLICATE_NUMBER = 0.5;
 
 type Calls = {
   readonly commands: { add(item: string): Promise<unknown> };
@@ -70,6 +72,10 @@ function checkedItems({ items, parts }: ReadDatabase<typeof SECOND>): string[] {
     serial.range().toArray(),
     sortedBy((part) => part.serial),
   );
+  for (const isEven of [false, true]) {
+    const withoutCode = expected.filter((part) => part.isEven === isEven && !part.code);
+    check('a prefix of even', even.range({ prefix: { isEven, code: null } }).toArray(), withoutCode);
+  }
   for (const part of expected) {
     const found = [parts.get(part), serial.get(part), part.code ? code.get({ code: part.code }) : part];
     check(`a lookup of ${part.serial}`, found, [part, part, part]);
@@ -85,20 +91,19 @@ export function itemsInTables(max: 1 | 2): NodeApp<unknown, Calls> {
     run(db, item: string, { version }) {
       db.items.insert({ name: item });
       for (const part of partsOf(item)) {
-        // The fill skips this row, and the migration corrects it.
-        const isDuplicate = version === 1 && part.number === 1;
-        db.parts.insert(isDuplicate ? { ...part, serial: `0/${item}` } : part);
+        db.parts.insert(part);
+      }
+      if (version === 1) {
+        db.parts.insert({ item, number: DUPLICATE_NUMBER, isEven: false, serial: `0/${item}`, padding: '' });
       }
     },
   });
-  const correctSerials = (db: Database<typeof SECOND>): void => {
+  const removeDuplicates = (db: Database<typeof SECOND>): void => {
     for (const { name } of db.items.range()) {
-      db.parts.update({ item: name, number: 1 }, (part) => {
-        part.serial = `1/${name}`;
-      });
+      db.parts.delete({ item: name, number: DUPLICATE_NUMBER });
     }
   };
-  const migrations = max === 1 ? undefined : { 2: correctSerials };
+  const migrations = max === 1 ? undefined : { 2: removeDuplicates };
   const list = query({ run: checkedItems });
   return define({ commands: { add }, queries: { list }, versions: { min: 1, max }, migrations });
 }
