@@ -4,10 +4,11 @@ import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
 import { sql } from '../src/sql/sql.ts';
-import { IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
+import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
 const ITEMS = sql`SELECT * FROM item`;
+const ADVICE = /pass \{ consistency: 'stale' \}$/;
 
 describe('a backup', () => {
   test('is an ordinary point-in-time database, although writes continue', async (t) => {
@@ -44,10 +45,21 @@ describe('a backup', () => {
     await second.backup(path);
     await second.run(sql`INSERT INTO item VALUES ('b')`);
     await first.close();
-    await assert.rejects(second.backup(path, { timeoutMs: 50 }), { code: 'TIMEOUT' });
+    await assert.rejects(second.backup(path, { timeoutMs: 50 }), { code: 'TIMEOUT', timeoutMs: 50, message: ADVICE });
     assert.equal(countItems(), 1);
     await second.backup(path, { consistency: 'stale' });
     assert.equal(countItems(), 2);
+  });
+
+  test('adds its advice to no read that has waited for the same quorum', async (t) => {
+    const open = await newCluster(t, 2, { ...IN_THIS_THREAD, config: { ...CONFIG, proposeTimeoutMs: 1000 } });
+    const [first, second] = await Promise.all([open(1), open(2)]);
+    await first.close();
+    const calls = [second.backup(newPath(t)), second.read(() => null)];
+    const [ofBackup, ofRead] = await Promise.all(calls.map((call) => call.then(assert.fail, (error) => error)));
+    assert.match(ofBackup.message, ADVICE);
+    assert.doesNotMatch(ofRead.message, ADVICE);
+    assert.deepEqual([ofBackup.constructor, { ...ofBackup }], [ofRead.constructor, { ...ofRead }]);
   });
 
   test('is complete and leaves no temporary file when several target the same path', async (t) => {
