@@ -3,19 +3,21 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
-import { createServer as createSecureServer } from 'node:https';
+import { createServer as createSecureServer, get } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { HttpNetwork, type RaftService, raftService } from '../../src/adapters/network/http/index.ts';
+import { ROUTES } from '../../src/adapters/network/http/wire.ts';
 import { MemLogStore, MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { type CommonNodeOptions, ConsensusNodeBuilder, startNode } from '../../src/index.ts';
 import { makeCertificate } from '../adapters/network/http/self-signed.ts';
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+const HANDSHAKE = `/raft${ROUTES.handshake}`;
 const STATE = { initialState: (): string[] => [], apply: (lines: string[], line: string) => lines.push(line) };
 
 function listenAt(server: Server, address: string): (service: RaftService) => Promise<unknown> {
@@ -104,8 +106,24 @@ test('a raftService that is mounted by hand refuses callers on loopback without 
     t.after(() => server.close().closeAllConnections());
     await listenAt(server, address)(raftService(node.raft, options));
   }
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
   await assert.rejects(write(closed), { code: 'UNAUTHENTICATED', message: /allowUnauthenticatedLoopback/ });
+  assert.equal((await fetch(`http://${closed}${HANDSHAKE}`, { method: 'HEAD' })).status, 401);
   assert.equal(await write(open), 1);
+  const [warning, ...repeated] = mock.calls.map((call) => call.arguments);
+  assert.match(String(warning?.[0]), /set its option allowUnauthenticatedLoopback/);
+  assert.deepEqual([warning?.[1], repeated], [{ code: 'CONSENSUS_NO_CREDENTIAL' }, []]);
+});
+
+test('a raftService with TLS emits no warning for a caller without a certificate', async (t) => {
+  const [address = ''] = await freeAddresses(1);
+  const own = makeCertificate('node');
+  const server = createSecureServer(own);
+  t.after(() => server.close().closeAllConnections());
+  await listenAt(server, address)(raftService({ inbound: null }));
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
+  const [response] = await once(get(`https://${address}${HANDSHAKE}`, { rejectUnauthorized: false }), 'response');
+  assert.deepEqual([response.resume().statusCode, mock.callCount()], [401, 0]);
 });
 
 test('tls: undefined is refused unless the node serves only loopback, but the option may be omitted', async (t) => {
