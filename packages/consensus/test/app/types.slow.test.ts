@@ -11,7 +11,7 @@ import { type AppNode, appBuilder, reject } from 'zlayer-consensus/app';
 class Money { cents = 0; add(): void {} }
 class Taken extends Error { code = 'TAKEN'; }
 interface Tree { children: Tree[]; price?: Money }
-const { command, query, define } = appBuilder((): number[] => []);
+const { command, effect, query, define } = appBuilder((): number[] => []);
 const app = define({ commands: { add: command({ run: (list) => list.push(1) }) } });
 declare const node: AppNode<typeof app>;
 `;
@@ -34,6 +34,10 @@ const MISTAKES: readonly (readonly [code: string, message: RegExp])[] = [
   ["reject(Object.assign(new Error(), { code: 'A' }))", /reject takes plain data, not an Error/],
   ["node.commands.add({ idempotencyKey: 'a' })", /not assignable to parameter of type 'void/],
   ['query({ run: (list) => list.sort() })', /'sort' does not exist/],
+  [
+    'effect({ run: () => new Response(), onResult: command({ run: (_, { result }: { result: Response }) => result.ok }) })',
+    /onResult cannot read a result that is not plain data/,
+  ],
 ];
 
 for (const exactOptionalPropertyTypes of [true, false]) {
