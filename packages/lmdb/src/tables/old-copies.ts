@@ -36,7 +36,7 @@ function outdatedNumbers({ shared, lastCopy, previousCopy }: Copies, row: AnyRow
   if (shared === undefined && previousCopy === undefined) {
     return [];
   }
-  return numbersIn(row).filter((path) => {
+  return numbersIn(row, new Set()).filter((path) => {
     const isSame = (a: unknown, b: unknown): boolean => Object.is(valueAt(a, path), valueAt(b, path));
     const isOld = (copy: AnyRow | undefined): boolean => copy !== undefined && !isSame(copy, row);
     return isOld(shared) || (isOld(previousCopy) && isSame(previousCopy, lastCopy));
@@ -44,13 +44,14 @@ function outdatedNumbers({ shared, lastCopy, previousCopy }: Copies, row: AnyRow
 }
 
 /** Does not look into arrays, in which a position may belong to another item after a change. */
-function numbersIn(object: object): Path[] {
+function numbersIn(object: object, visited: Set<unknown>): Path[] {
+  visited.add(object);
   return Object.entries(object).flatMap(([name, value]): Path[] => {
     if (isNumber(value)) {
       return [[name]];
     }
     const isRecord = Object.prototype.toString.call(value) === '[object Object]';
-    return isRecord ? numbersIn(value).map((path) => [name, ...path]) : [];
+    return isRecord && !visited.has(value) ? numbersIn(value, visited).map((path) => [name, ...path]) : [];
   });
 }
 
