@@ -5,8 +5,8 @@ import { membershipEntry, normalEntry } from '../../packages/consensus/src/core/
 import { logId } from '../../packages/consensus/src/core/ids.ts';
 import { msgpackCodec } from '../../packages/consensus/src/data/msgpack-codec.ts';
 import { Driven } from '../../packages/consensus/test/support/driven.ts';
-import { LmdbStateMachine } from '../../packages/lmdb/src/lmdb-state-machine.ts';
-import type { StateReadTransaction } from '../../packages/lmdb/src/state-transaction.ts';
+import type { StateReadTransaction } from '../../packages/lmdb/src/rows/state-transaction.ts';
+import { LmdbStateMachine } from '../../packages/lmdb/src/store/lmdb-state-machine.ts';
 import { sampleBytes } from '../../packages/testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../packages/testing/src/conformance/sample-entries.ts';
 import { describeValue } from './describe-value.ts';

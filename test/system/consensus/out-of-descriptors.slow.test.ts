@@ -16,7 +16,7 @@ import { type ConsensusConfig, startNode } from '../../../packages/consensus/src
 import { backupStorage } from '../../../packages/consensus/src/offline/index.ts';
 import { operationsService } from '../../../packages/consensus/src/operations/index.ts';
 import { temporaryDirectory } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
-import { StateEnvironment } from '../../../packages/lmdb/src/state-environment.ts';
+import { StateEnvironment } from '../../../packages/lmdb/src/disk/state-environment.ts';
 import { duringShortage, exhaustDescriptors, WITHOUT_PRLIMIT, withoutDescriptors } from '../../support/descriptors.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
 import { temporaryDirectory as lastingDirectory } from '../../support/temporary-directory.ts';

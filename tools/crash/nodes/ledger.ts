@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/index.ts';
 import type { StateMachine } from '../../../packages/consensus/src/base/ports/state-machine.ts';
-import { LmdbStateMachine } from '../../../packages/lmdb/src/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../../packages/lmdb/src/store/lmdb-state-machine.ts';
 import { sampleBytes } from '../../../packages/testing/src/conformance/expect.ts';
 import type { Checked } from '../support/crash-run.ts';
 import type { Report } from '../support/victim.ts';

@@ -8,7 +8,7 @@ export const LMDB_MUTANTS: readonly TestMutant[] = [
     origin: 'the hazard of confusing a tombstone with a missing entry',
     patches: [
       {
-        file: 'packages/lmdb/src/state-store.ts',
+        file: 'packages/lmdb/src/store/state-store.ts',
         search: 'change === undefined ? this.#getBelowPending(key) : change',
         replace: 'change ?? this.#getBelowPending(key)',
       },

@@ -192,7 +192,7 @@ export const STORE_MUTANTS: readonly TestMutant[] = [
     bug: 'A request that throws keeps its changes, but is reported as undone.',
     patches: [
       {
-        file: 'packages/lmdb/src/lmdb-state-machine.ts',
+        file: 'packages/lmdb/src/store/lmdb-state-machine.ts',
         search: 'changes.atomically(() => {',
         replace: '((run: () => Response) => run())(() => {',
       },
@@ -204,7 +204,7 @@ export const STORE_MUTANTS: readonly TestMutant[] = [
     bug: 'A reopened state reports that nothing was applied.',
     patches: [
       {
-        file: 'packages/lmdb/src/lmdb-state-machine.ts',
+        file: 'packages/lmdb/src/store/lmdb-state-machine.ts',
         search: 'this.#opened?.store.applied ?? NOTHING_APPLIED',
         replace: 'NOTHING_APPLIED',
       },
@@ -216,7 +216,7 @@ export const STORE_MUTANTS: readonly TestMutant[] = [
     bug: 'Two state machines can open the same directory.',
     patches: [
       {
-        file: 'packages/lmdb/src/state-directory.ts',
+        file: 'packages/lmdb/src/disk/state-directory.ts',
         search: 'await lockDirectory(path, options);',
         replace: 'await lockDirectory(path, options);\n    await lock.release();',
       },

@@ -3,7 +3,7 @@
  * indexes, and the trial of its migration finds a row that an index refuses. Steps have done the bulk of the work before.
  */
 
-import { keyBytes, type StateKey, tablePrefix } from '../state-key.ts';
+import { keyBytes, type StateKey, tablePrefix } from '../rows/state-key.ts';
 import { type Catalogue, READY } from './catalogue.ts';
 import { allRowsOf, type EncodedRows } from './encoded-rows.ts';
 import { addEntry } from './entries.ts';

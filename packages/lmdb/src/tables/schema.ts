@@ -1,7 +1,7 @@
 /** The tables and indexes that a release declares. */
 
 import { checkOptions, describeValue, POSITIVE } from 'zlayer-consensus/toolkit';
-import { tablePrefix } from '../state-key.ts';
+import { tablePrefix } from '../rows/state-key.ts';
 import { type Index, indexOf, labelOf, type Order } from './keys.ts';
 import type { Declarations, IndexVersions, KeyFields, TableDeclaration } from './types.ts';
 

@@ -5,7 +5,7 @@
  * docs/internals/formats.md.
  */
 
-import { keyBytes, keyOf, type RowRange, tablePrefix } from '../state-key.ts';
+import { keyBytes, keyOf, type RowRange, tablePrefix } from '../rows/state-key.ts';
 import type { Catalogue, IndexStatus } from './catalogue.ts';
 import { allRowsOf, type EncodedRows } from './encoded-rows.ts';
 import { addOrSkip } from './entries.ts';

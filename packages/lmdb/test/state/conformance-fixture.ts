@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { msgpackCodec } from '../../../consensus/src/data/msgpack-codec.ts';
 import type { StateMachineSuiteOptions } from '../../../testing/src/conformance/state-machine/context.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 
 interface Put {
   readonly key: string;

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type FileHandle, open, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { checkDataFile } from '../../src/file-check.ts';
+import { checkDataFile } from '../../src/disk/file-check.ts';
 import { history, historyState, machineIn, makeDirectory, stateOf, untilOnDisk } from './state-kit.ts';
 
 const PAGE_BYTES = 4096;

@@ -7,7 +7,7 @@ import { MemHub } from '../../../consensus/src/adapters/network/memory/index.ts'
 import { openDurableStorage } from '../../../consensus/src/adapters/storage/data-directory.ts';
 import { CorruptionError } from '../../../consensus/src/base/errors.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 
 /** The approximate size of the state, and of its snapshot. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fc } from '../../../../test/support/fast-check.ts';
-import type { StateReadTransaction } from '../../src/state-transaction.ts';
+import type { StateReadTransaction } from '../../src/rows/state-transaction.ts';
 import { entry, openMachine, stateOf } from './state-kit.ts';
 import { openFixture } from './transaction-fixture.ts';
 

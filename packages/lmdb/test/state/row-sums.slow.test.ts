@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
-import { StateEnvironment } from '../../src/state-environment.ts';
-import { openStateReader } from '../../src/state-reader.ts';
-import type { StateTransaction } from '../../src/state-transaction.ts';
+import { StateEnvironment } from '../../src/disk/state-environment.ts';
+import type { StateTransaction } from '../../src/rows/state-transaction.ts';
+import { openStateReader } from '../../src/store/state-reader.ts';
 import { entry, history, type Machine, makeDirectory, openMachine, restore, take, untilOnDisk } from './state-kit.ts';
 import { TransactionFixture } from './transaction-fixture.ts';
 

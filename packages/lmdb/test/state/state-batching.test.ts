@@ -6,9 +6,9 @@ import { logId } from '../../../consensus/src/core/ids.ts';
 import { msgpackCodec } from '../../../consensus/src/data/msgpack-codec.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
-import { StateEnvironment } from '../../src/state-environment.ts';
-import type { RangeOptions, StateTable } from '../../src/state-transaction.ts';
+import { StateEnvironment } from '../../src/disk/state-environment.ts';
+import type { RangeOptions, StateTable } from '../../src/rows/state-transaction.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 import { entry, makeDirectory, openMachine } from './state-kit.ts';
 
 type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range' | 'count'>;

@@ -9,7 +9,7 @@ import { readFileSync, writeSync } from 'node:fs';
 import fsPromises from 'node:fs/promises';
 import { flushCompileCache, syncBuiltinESMExports } from 'node:module';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { LMDB_STATE_CODEC_ID } from '../../src/snapshot-format.ts';
+import { LMDB_STATE_CODEC_ID } from '../../src/snapshots/snapshot-format.ts';
 import { entry, history, historyApplied, machineIn } from './state-kit.ts';
 
 // Node.js writes the compile cache on exit, but this process is usually killed.

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
 import { SnapshotError } from '../../../consensus/src/base/errors.ts';
-import type { StateTable } from '../../src/state-transaction.ts';
+import type { StateTable } from '../../src/rows/state-transaction.ts';
 import {
   entry,
   history,

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { sumsOf } from '../../src/row-sums.ts';
-import type { Row } from '../../src/sorted-changes.ts';
-import { StateEnvironment } from '../../src/state-environment.ts';
-import { ALL_ROWS, rowKey, tablePrefix } from '../../src/state-key.ts';
+import { StateEnvironment } from '../../src/disk/state-environment.ts';
+import { sumsOf } from '../../src/rows/row-sums.ts';
+import type { Row } from '../../src/rows/sorted-changes.ts';
+import { ALL_ROWS, rowKey, tablePrefix } from '../../src/rows/state-key.ts';
 import { historyApplied, makeDirectory } from './state-kit.ts';
 
 async function writeAndRead(context: TestContext, sizes: readonly number[]): Promise<readonly Row[]> {

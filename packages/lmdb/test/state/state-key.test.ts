@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fc } from '../../../../test/support/fast-check.ts';
-import { keyOf, ROW_KEY_BYTES_MAX, rowKey, rowRange, type StateKey, tablePrefix } from '../../src/state-key.ts';
+import { keyOf, ROW_KEY_BYTES_MAX, rowKey, rowRange, type StateKey, tablePrefix } from '../../src/rows/state-key.ts';
 
 const part = fc.oneof(
   fc.double({ noNaN: true, noDefaultInfinity: true }).map((value) => value + 0),

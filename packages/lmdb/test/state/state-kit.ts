@@ -13,8 +13,8 @@ import { msgpackCodec } from '../../../consensus/src/data/msgpack-codec.ts';
 import { collect } from '../../../consensus/test/support/collect.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
-import type { StateReadTransaction } from '../../src/state-transaction.ts';
+import type { StateReadTransaction } from '../../src/rows/state-transaction.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 
 /** Sets or removes keys of one table. */
 export interface Changes {

@@ -7,7 +7,7 @@ import { MemHub } from '../../../consensus/src/adapters/network/memory/index.ts'
 import { openDurableStorage } from '../../../consensus/src/adapters/storage/data-directory.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 
 interface Running {

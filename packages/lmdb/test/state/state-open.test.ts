@@ -3,7 +3,7 @@ import { cpSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import fileSystem, { type FileHandle, open } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { test } from 'node:test';
-import { openStateReader } from '../../src/state-reader.ts';
+import { openStateReader } from '../../src/store/state-reader.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
 test('syncs the name of a state that a killed process installed, before removing the old state', async (context) => {

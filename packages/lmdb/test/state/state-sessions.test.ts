@@ -6,7 +6,7 @@ import { openDurableStorage } from '../../../consensus/src/adapters/storage/data
 import { encodeRegistration, putSessionHeader } from '../../../consensus/src/codec/session-bytes.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 
 type Node = ConsensusNode<number, { readonly total: number }>;

@@ -6,8 +6,8 @@ import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
 import { msgpackCodec } from '../../../consensus/src/data/msgpack-codec.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
-import type { StateReadTransaction, StateTransaction } from '../../src/state-transaction.ts';
+import type { StateReadTransaction, StateTransaction } from '../../src/rows/state-transaction.ts';
+import { LmdbStateMachine } from '../../src/store/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 
 /** A state machine that applies whichever function the test passes to `apply`. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Database } from '../../src/index.ts';
-import { ROW_KEY_BYTES_MAX } from '../../src/state-key.ts';
+import { ROW_KEY_BYTES_MAX } from '../../src/rows/state-key.ts';
 import { Catalogue } from '../../src/tables/catalogue.ts';
 import { openDatabase } from '../../src/tables/database.ts';
 import { EncodedRows } from '../../src/tables/encoded-rows.ts';

@@ -24,9 +24,9 @@ import {
   putU32,
   splitFrames,
 } from 'zlayer-consensus/toolkit';
-import type { Row } from './sorted-changes.ts';
-import { putKey, ROW_KEY_BYTES_MAX } from './state-key.ts';
-import { VALUE_BYTES_MAX } from './state-transaction.ts';
+import type { Row } from '../rows/sorted-changes.ts';
+import { putKey, ROW_KEY_BYTES_MAX } from '../rows/state-key.ts';
+import { VALUE_BYTES_MAX } from '../rows/state-transaction.ts';
 
 /** Identifies the snapshot format and its version. */
 export const LMDB_STATE_CODEC_ID = 'zlayer-lmdb-state/1';

@@ -3,10 +3,10 @@
  * many times as much heap as the state that they come from, and one `Map` holds at most 2^24 of them.
  */
 
-import { ChangeLayer } from './change-layer.ts';
-import { encodeFrame, rowsOfFrame } from './snapshot-format.ts';
-import { mergedRows, type Row } from './sorted-changes.ts';
-import { ALL_ROWS, type RowKey } from './state-key.ts';
+import { ChangeLayer } from '../rows/change-layer.ts';
+import { mergedRows, type Row } from '../rows/sorted-changes.ts';
+import { ALL_ROWS, type RowKey } from '../rows/state-key.ts';
+import { encodeFrame, rowsOfFrame } from '../snapshots/snapshot-format.ts';
 
 /** Rows move from the heap to a run once they have this size. */
 const RUN_BYTES = 2 * 1024 * 1024;

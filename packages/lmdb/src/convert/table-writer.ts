@@ -1,13 +1,13 @@
 /** Fills declared tables in the function `convert` of `convertStoppedCluster`. */
 
-import { DECLARED_ACCESS, type DeclaredAccess, type TableWriter } from '../convert-cluster.ts';
-import { CATALOGUE_TABLE } from '../lmdb-app.ts';
-import { keyOf, type RowKey } from '../state-key.ts';
-import { encodeRowValue } from '../state-transaction.ts';
-import { CATALOGUE_KEY, Catalogue } from './catalogue.ts';
-import { type AnyRow, DuplicateKeyError, entryOf, type Index, keyOfNewRow, type Order } from './keys.ts';
-import { Schema } from './schema.ts';
-import type { Database, Declarations } from './types.ts';
+import { CATALOGUE_TABLE } from '../app/library-tables.ts';
+import { keyOf, type RowKey } from '../rows/state-key.ts';
+import { encodeRowValue } from '../rows/state-transaction.ts';
+import { CATALOGUE_KEY, Catalogue } from '../tables/catalogue.ts';
+import { type AnyRow, DuplicateKeyError, entryOf, type Index, keyOfNewRow, type Order } from '../tables/keys.ts';
+import { Schema } from '../tables/schema.ts';
+import type { Database, Declarations } from '../tables/types.ts';
+import { DECLARED_ACCESS, type DeclaredAccess, type TableWriter } from './convert-cluster.ts';
 
 /**
  * Returns declared tables for the function `convert` of `convertStoppedCluster`. They have only `insert`, which refuses

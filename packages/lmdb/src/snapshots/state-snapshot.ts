@@ -4,7 +4,10 @@ import type { Transaction } from 'lmdb';
 import { ConsensusError, type LogIndex, SnapshotError } from 'zlayer-consensus';
 import type { AppliedState, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
 import { backgroundTimers } from 'zlayer-consensus/toolkit';
-import { addRows, checkTotal, NO_ROWS, sumsOf } from './row-sums.ts';
+import type { StateEnvironment } from '../disk/state-environment.ts';
+import { addRows, checkTotal, NO_ROWS, sumsOf } from '../rows/row-sums.ts';
+import type { Row } from '../rows/sorted-changes.ts';
+import { ALL_ROWS, type RowKey, type RowRange } from '../rows/state-key.ts';
 import {
   corruptSnapshot,
   decodeFrames,
@@ -14,9 +17,6 @@ import {
   LMDB_STATE_CODEC_ID,
   type SnapshotFrame,
 } from './snapshot-format.ts';
-import type { Row } from './sorted-changes.ts';
-import type { StateEnvironment } from './state-environment.ts';
-import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
 
 /** The maximum size of an output chunk. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;

@@ -19,12 +19,12 @@ import {
   retryTransient,
   ValueCodec,
 } from 'zlayer-consensus/toolkit';
+import { type RowSums, sumsOf } from '../rows/row-sums.ts';
+import type { Row, RowChange } from '../rows/sorted-changes.ts';
+import { putKey, ROW_KEY_BYTES_MAX, type RowKey, type RowRange } from '../rows/state-key.ts';
 import { decodeAppliedState, encodeAppliedState } from './applied-state.ts';
 import { checkDataFile } from './file-check.ts';
 import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } from './lmdb-errors.ts';
-import { type RowSums, sumsOf } from './row-sums.ts';
-import type { Row, RowChange } from './sorted-changes.ts';
-import { putKey, ROW_KEY_BYTES_MAX, type RowKey, type RowRange } from './state-key.ts';
 
 /** The key of the applied position. It sorts before all rows. */
 const APPLIED_KEY: RowKey = '\x01';

@@ -4,14 +4,14 @@ import { dirname } from 'node:path';
 import { StorageError } from 'zlayer-consensus';
 import type { StateReader, StoredRow } from 'zlayer-consensus/offline';
 import { BOOLEAN, checkOptions, isDirectoryInUse, isWritable, required } from 'zlayer-consensus/toolkit';
-import { checkDataFile } from './file-check.ts';
-import { lmdbError } from './lmdb-errors.ts';
-import { addRows, checkTotal, NO_ROWS } from './row-sums.ts';
-import { corruptSnapshot, decodeFrames } from './snapshot-format.ts';
-import type { Row } from './sorted-changes.ts';
-import { readOwner } from './state-directory.ts';
-import { StateEnvironment } from './state-environment.ts';
-import { ALL_ROWS, splitRowKey } from './state-key.ts';
+import { checkDataFile } from '../disk/file-check.ts';
+import { lmdbError } from '../disk/lmdb-errors.ts';
+import { readOwner } from '../disk/state-directory.ts';
+import { StateEnvironment } from '../disk/state-environment.ts';
+import { addRows, checkTotal, NO_ROWS } from '../rows/row-sums.ts';
+import type { Row } from '../rows/sorted-changes.ts';
+import { ALL_ROWS, splitRowKey } from '../rows/state-key.ts';
+import { corruptSnapshot, decodeFrames } from '../snapshots/snapshot-format.ts';
 
 /**
  * Opens a state for reading, without taking the directory lock. Pass this function as the `openStateReader` option of

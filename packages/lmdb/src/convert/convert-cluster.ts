@@ -16,13 +16,13 @@ import {
   STRING,
   SYNC_FUNCTION,
 } from 'zlayer-consensus/toolkit';
-import { RESERVED_TABLE_PREFIX, storedRowsOf } from './lmdb-app.ts';
-import { requestVersionIn, VERSION_RECORD } from './request-version.ts';
+import { RESERVED_TABLE_PREFIX, storedRowsOf } from '../app/library-tables.ts';
+import { requestVersionIn, VERSION_RECORD } from '../app/request-version.ts';
+import type { Row } from '../rows/sorted-changes.ts';
+import { RECORDS, type RowKey, rowKey, type StateKey, splitRowKey, tablePrefix } from '../rows/state-key.ts';
+import { encodeRowValue, type StateTable } from '../rows/state-transaction.ts';
+import { encodeFrame, FRAME_BYTES, frameBytesOf, LMDB_STATE_CODEC_ID } from '../snapshots/snapshot-format.ts';
 import { RowSorter } from './row-sorter.ts';
-import { encodeFrame, FRAME_BYTES, frameBytesOf, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
-import type { Row } from './sorted-changes.ts';
-import { RECORDS, type RowKey, rowKey, type StateKey, splitRowKey, tablePrefix } from './state-key.ts';
-import { encodeRowValue, type StateTable } from './state-transaction.ts';
 
 /** The options of `convertStoppedCluster`. */
 export interface ConvertClusterOptions<State> extends Pick<OfflineOptions, 'signal' | 'onProgress'> {

@@ -1,8 +1,8 @@
 /** A state machine that refuses a state which its application would misread. */
 
 import type { AppliedState, SnapshotMeta, StoreIdentity, StoreOptions } from 'zlayer-consensus/ports';
-import { LmdbStateMachine, type LmdbStateMachineOptions } from './lmdb-state-machine.ts';
-import type { StateReadTransaction } from './state-transaction.ts';
+import type { StateReadTransaction } from '../rows/state-transaction.ts';
+import { LmdbStateMachine, type LmdbStateMachineOptions } from '../store/lmdb-state-machine.ts';
 
 type Check = (transaction: StateReadTransaction) => void;
 

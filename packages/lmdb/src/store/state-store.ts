@@ -3,7 +3,8 @@
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
 import { backgroundTimers, hex, systemClock } from 'zlayer-consensus/toolkit';
-import { ChangeLayer, RemovedRuns } from './change-layer.ts';
+import type { StateEnvironment } from '../disk/state-environment.ts';
+import { ChangeLayer, RemovedRuns } from '../rows/change-layer.ts';
 import {
   addChanges,
   addRows,
@@ -13,13 +14,12 @@ import {
   type SumChange,
   sumOfRow,
   sumsOf,
-} from './row-sums.ts';
-import type { RowChange } from './sorted-changes.ts';
-import { mergedRows } from './sorted-changes.ts';
-import type { StateEnvironment } from './state-environment.ts';
-import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.ts';
-import { firstRows, StateView } from './state-snapshot.ts';
-import type { StateRows } from './state-transaction.ts';
+} from '../rows/row-sums.ts';
+import type { RowChange } from '../rows/sorted-changes.ts';
+import { mergedRows } from '../rows/sorted-changes.ts';
+import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from '../rows/state-key.ts';
+import type { StateRows } from '../rows/state-transaction.ts';
+import { firstRows, StateView } from '../snapshots/state-snapshot.ts';
 
 /**
  * A write starts when the pending changes reach any of these thresholds. The thresholds are a trade-off. Larger batches

@@ -1,77 +1,16 @@
 /**
- * Stores an application of `zlayer-consensus/app` in LMDB. The library keeps timers, effects and idempotency keys in
- * tables of its own. Each is stored as two LMDB tables, one ordered by key and one by time. They are written in the
- * same transaction as the application's tables.
+ * The tables in which the library keeps an application's timers, effects and idempotency keys. Each is stored as two LMDB
+ * tables, one ordered by key and one by time. They are written in the same transaction as the application's tables.
  */
 
-import { StorageError } from 'zlayer-consensus';
-import type { App, AppApi, NodeApp } from 'zlayer-consensus/app';
 import type { AppTransaction, ReadTables, Row, TableName } from 'zlayer-consensus/extension';
-import { checkOptions } from 'zlayer-consensus/toolkit';
-import { CheckedStateMachine } from './checked-state-machine.ts';
-import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from './lmdb-state-machine.ts';
-import type { StateReadTransaction, StateTransaction } from './state-transaction.ts';
-
-/**
- * The options of `lmdbApp`. They are the options of `LmdbStateMachine`, minus the options that the application
- * determines, such as `apply`.
- */
-export interface LmdbAppOptions
-  extends Omit<
-    LmdbStateMachineOptions<unknown, unknown>,
-    'apply' | 'validate' | 'versions' | 'migrations' | 'fatalApplyErrors'
-  > {}
-
-/**
- * Returns an application that keeps its state, timers and effects in LMDB, for the option `app` of `startNode`. A
- * command that rejects or throws is rolled back. Table names that start with `zlayer/` are reserved.
- *
- * @param app - An application from `appBuilder<StateTransaction, StateReadTransaction>()`.
- * @param options - The directory of this node's state.
- * @throws TypeError if an option is invalid, or the application has an in-memory state
- */
-export function lmdbApp<Commands, Queries>(
-  app: App<StateReadTransaction, Commands, Queries>,
-  options: LmdbAppOptions,
-): NodeApp<StateReadTransaction, AppApi<Commands, Queries>> {
-  const {
-    apply: _a,
-    validate: _b,
-    versions: _c,
-    migrations: _d,
-    fatalApplyErrors: _e,
-    ...rules
-  } = LMDB_STATE_MACHINE_OPTIONS;
-  checkOptions('lmdbApp', options, rules);
-  return app.storedIn(({ apply, validate, versions, migrations }) => {
-    const machine = new CheckedStateMachine(refuseIndexes, {
-      ...options,
-      apply: (transaction, request, context) => apply(new LmdbTransaction(transaction), request, context),
-      validate,
-      versions,
-      migrations,
-    });
-    return {
-      stateMachine: Object.assign(machine, { isValidateReadOnly: true }),
-      readTables: (read) => machine.read((transaction) => read(new LmdbTables(transaction))),
-      rehearse: (run) => ({ writes: machine.rehearse(run) }),
-    };
-  });
-}
+import type { StateReadTransaction, StateTransaction } from '../rows/state-transaction.ts';
 
 /** The names of the library's own tables start with this. */
 export const RESERVED_TABLE_PREFIX = 'zlayer/';
 
 /** The table that lists the indexes of declared tables. */
 export const CATALOGUE_TABLE = 'zlayer/indexes';
-
-function refuseIndexes(transaction: StateReadTransaction): void {
-  if (transaction.table(CATALOGUE_TABLE).count() > 0) {
-    throw new StorageError(
-      'the state has indexes, which lmdbApp would not maintain: start a release with tableBuilder',
-    );
-  }
-}
 
 const SIZES = 'zlayer/sizes';
 const byKey = (table: string): string => `zlayer/rows/${table}`;

@@ -35,13 +35,10 @@ import {
   SYNC_FUNCTION,
   systemFileSystem,
 } from 'zlayer-consensus/toolkit';
-import { ChangeLayer } from './change-layer.ts';
-import { NO_ROWS, sumsOf } from './row-sums.ts';
-import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
-import { StateDirectory } from './state-directory.ts';
-import { RECORDS } from './state-key.ts';
-import { restoreState } from './state-snapshot.ts';
-import { fillsGroup, StateStore } from './state-store.ts';
+import { StateDirectory } from '../disk/state-directory.ts';
+import { ChangeLayer } from '../rows/change-layer.ts';
+import { NO_ROWS, sumsOf } from '../rows/row-sums.ts';
+import { RECORDS } from '../rows/state-key.ts';
 import {
   type MistakeCheck,
   mistakeCheckOf,
@@ -50,7 +47,10 @@ import {
   type StateReadTransaction,
   type StateRows,
   type StateTransaction,
-} from './state-transaction.ts';
+} from '../rows/state-transaction.ts';
+import { checkFormat, LMDB_STATE_CODEC_ID } from '../snapshots/snapshot-format.ts';
+import { restoreState } from '../snapshots/state-snapshot.ts';
+import { fillsGroup, StateStore } from './state-store.ts';
 
 /** A call to `apply` that is paused because too many changes are waiting to be written. */
 interface WaitingApply<Request, Response> {
