@@ -3,8 +3,11 @@
  * tables, one ordered by key and one by time. They are written in the same transaction as the application's tables.
  */
 
-import type { AppTransaction, ReadTables, Row, TableName } from 'zlayer-consensus/extension';
+import type { AppTransaction, KeyStore, ReadTables, Row, TableName } from 'zlayer-consensus/extension';
+import { EncodedRows } from '../rows/encoded-rows.ts';
+import { type RowKey, rowKey, tablePrefix } from '../rows/state-key.ts';
 import type { StateReadTransaction, StateTransaction } from '../rows/state-transaction.ts';
+import { SweptKeys } from './swept-keys.ts';
 
 /** The names of the library's own tables start with this. */
 export const RESERVED_TABLE_PREFIX = 'zlayer/';
@@ -15,6 +18,33 @@ export const CATALOGUE_TABLE = 'zlayer/indexes';
 const SIZES = 'zlayer/sizes';
 const byKey = (table: string): string => `zlayer/rows/${table}`;
 const byTime = (table: string): string => `zlayer/times/${table}`;
+
+/** The encoded keys of one table: of its size, and the prefixes of its rows and its times. */
+interface Place {
+  readonly size: RowKey;
+  readonly rows: RowKey;
+  readonly times: RowKey;
+}
+
+/** The library has a few tables, and three for each effect. The limit only guards against effects that keep changing. */
+const PLACES_MAX = 1024;
+const places = new Map<string, Place>();
+
+function placeOf(table: string): Place {
+  let place = places.get(table);
+  if (place === undefined) {
+    place = {
+      size: rowKey(tablePrefix(SIZES), table),
+      rows: tablePrefix(byKey(table)),
+      times: tablePrefix(byTime(table)),
+    };
+    if (places.size === PLACES_MAX) {
+      places.clear();
+    }
+    places.set(table, place);
+  }
+  return place;
+}
 
 type TimeKey = readonly [dueMs: number, key: string];
 
@@ -34,10 +64,14 @@ export function* storedRowsOf(
 }
 
 export class LmdbTables implements ReadTables {
+  readonly keyStore: KeyStore;
+  protected readonly rows: EncodedRows;
   readonly #transaction: StateReadTransaction;
 
   constructor(transaction: StateReadTransaction) {
     this.#transaction = transaction;
+    this.rows = new EncodedRows(transaction);
+    this.keyStore = new SweptKeys(this.rows);
   }
 
   names(): Iterable<string> {
@@ -45,11 +79,23 @@ export class LmdbTables implements ReadTables {
   }
 
   size(table: string): number {
-    return this.#transaction.table<string, number>(SIZES).get(table) ?? 0;
+    return Number(this.rows.shared(placeOf(table).size) ?? 0);
   }
 
   get<Of extends Row>(table: TableName<Of>, key: string): Of | undefined {
-    return this.#transaction.table<string, Of>(byKey(table)).get(key);
+    // Most tables are empty, and their size is found in memory. A new key would have to be looked up on disk.
+    const size = this.size(table);
+    if (size === 0) {
+      return undefined;
+    }
+    const at = rowKey(placeOf(table).rows, key);
+    // Safe: only `put` writes these rows. The only row of a table, such as the clock of the keys, is read again and again.
+    return (size === 1 ? this.rows.shared(at) : this.rows.get(at)) as Of | undefined;
+  }
+
+  first(table: string): Row | undefined {
+    const [first] = this.#transaction.table<TimeKey, true>(byTime(table)).range({ limit: 1 });
+    return first && { key: first[0][1], dueMs: first[0][0] };
   }
 
   *earliest(table: string, from?: Row): Generator<Row, void> {
@@ -65,32 +111,34 @@ const UNDO = new Error('the command is rolled back');
 
 export class LmdbTransaction extends LmdbTables implements AppTransaction {
   readonly state: unknown;
-  readonly #rows: StateTransaction;
+  readonly #transaction: StateTransaction;
 
   constructor(transaction: StateTransaction, state: unknown = transaction) {
     super(transaction);
-    this.#rows = transaction;
+    this.#transaction = transaction;
     this.state = state;
   }
 
   put<Of extends Row>(table: TableName<Of>, row: Of): void {
+    const place = placeOf(table);
     const exists = this.#removeTime(table, row.key);
     if (!exists) {
-      this.#rows.table(SIZES).put(table, this.size(table) + 1);
+      this.rows.put(place.size, this.size(table) + 1);
     }
-    this.#rows.table(byKey(table)).put(row.key, row);
-    this.#rows.table(byTime(table)).put([row.dueMs, row.key], true);
+    this.rows.put(rowKey(place.rows, row.key), row);
+    this.rows.put(rowKey(place.times, [row.dueMs, row.key]), true);
   }
 
   remove(table: string, key: string): boolean {
+    const place = placeOf(table);
     const exists = this.#removeTime(table, key);
     if (exists) {
-      this.#rows.table(byKey(table)).remove(key);
+      this.rows.remove(rowKey(place.rows, key));
       const size = this.size(table) - 1;
       if (size === 0) {
-        this.#rows.table(SIZES).remove(table);
+        this.rows.remove(place.size);
       } else {
-        this.#rows.table(SIZES).put(table, size);
+        this.rows.put(place.size, size);
       }
     }
     return exists;
@@ -99,7 +147,7 @@ export class LmdbTransaction extends LmdbTables implements AppTransaction {
   attempt<T>(run: () => T, isUndone: (result: T) => boolean): T {
     let undone: T | undefined;
     try {
-      return this.#rows.atomically(() => {
+      return this.#transaction.atomically(() => {
         const result = run();
         if (isUndone(result)) {
           undone = result;
@@ -120,7 +168,7 @@ export class LmdbTransaction extends LmdbTables implements AppTransaction {
   #removeTime(table: string, key: string): boolean {
     const row = this.get(table, key);
     if (row !== undefined) {
-      this.#rows.table(byTime(table)).remove([row.dueMs, key]);
+      this.rows.remove(rowKey(placeOf(table).times, [row.dueMs, key]));
     }
     return row !== undefined;
   }

@@ -17,10 +17,10 @@ import {
   SYNC_FUNCTION,
 } from 'zlayer-consensus/toolkit';
 import { RESERVED_TABLE_PREFIX, storedRowsOf } from '../app/library-tables.ts';
-import { requestVersionIn, VERSION_RECORD } from '../app/request-version.ts';
 import type { Row } from '../rows/sorted-changes.ts';
 import { RECORDS, type RowKey, rowKey, type StateKey, splitRowKey, tablePrefix } from '../rows/state-key.ts';
 import { encodeRowValue, type StateTable } from '../rows/state-transaction.ts';
+import { REQUEST_VERSION_RECORD, versionIn } from '../rows/stored-versions.ts';
 import { encodeFrame, FRAME_BYTES, frameBytesOf, LMDB_STATE_CODEC_ID } from '../snapshots/snapshot-format.ts';
 import { RowSorter } from './row-sorter.ts';
 
@@ -153,7 +153,7 @@ interface CollectedRows {
 function collectRows<State>(snapshot: MemorySnapshot, { kind, convert }: ConvertClusterOptions<State>): CollectedRows {
   const { state, tables } = splitState(snapshot, kind);
   const sorter = new RowSorter();
-  const version = requestVersionIn(new Map(snapshot.records).get(VERSION_RECORD));
+  const version = versionIn(new Map(snapshot.records).get(REQUEST_VERSION_RECORD));
   // Unchecked cast: the application declares the type of its state.
   const checkNoLateRows = runConvert((rows) => convert(state as State, rows), sorter, { kind, version });
   for (const [table, key, value] of storedRowsOf(tables)) {

@@ -58,6 +58,14 @@ export async function causeOfFailedCommit(error: unknown): Promise<unknown> {
   );
 }
 
+/** `MDB_BAD_TXN`, `MDB_BAD_VALSIZE` and `MDB_NOTFOUND`. */
+const FREE_LIST_CODES: ReadonlySet<unknown> = new Set([-30782, -30781, -30798]);
+
+/** True for the errors with which LMDB's free list fails a valid commit. A damaged file can cause them too. */
+export function isFreeListFailure(cause: unknown): boolean {
+  return typeof cause === 'object' && cause !== null && 'code' in cause && FREE_LIST_CODES.has(cause.code);
+}
+
 /** A disk with less free space than this counts as full. */
 const FREE_BYTES_MIN = 1024 * 1024;
 

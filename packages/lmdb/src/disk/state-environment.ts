@@ -6,25 +6,29 @@ import type { RootDatabase, Transaction } from 'lmdb';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
 import type { AppliedState } from 'zlayer-consensus/ports';
 import {
-  CORRUPTION_HINT,
+  ByteSlabs,
   checkDescriptors,
   corruptionErrorIn,
-  crcIn,
   fileId,
   fileModeFor,
-  hex,
   isMissing,
-  putU32,
   type Retry,
   retryTransient,
   ValueCodec,
 } from 'zlayer-consensus/toolkit';
 import { type RowSums, sumsOf } from '../rows/row-sums.ts';
 import type { Row, RowChange } from '../rows/sorted-changes.ts';
-import { putKey, ROW_KEY_BYTES_MAX, type RowKey, type RowRange } from '../rows/state-key.ts';
+import type { RowKey, RowRange } from '../rows/state-key.ts';
 import { decodeAppliedState, encodeAppliedState } from './applied-state.ts';
 import { checkDataFile } from './file-check.ts';
-import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } from './lmdb-errors.ts';
+import {
+  causeOfFailedCommit,
+  causeOfFailedWrite,
+  checkFreeSpace,
+  isFreeListFailure,
+  lmdbError,
+} from './lmdb-errors.ts';
+import { checkedValue, RowEncoder, type StoredRow } from './stored-row.ts';
 
 /** The key of the applied position. It sorts before all rows. */
 const APPLIED_KEY: RowKey = '\x01';
@@ -45,16 +49,19 @@ const keyEncoder = {
   readKey: (source: Buffer, start: number, end: number): RowKey => source.toString('latin1', start, end),
 };
 
-/**
- * Copies values into pooled buffers. The `lmdb` package would allocate a buffer for each value, which takes as long as
- * the lookup.
- */
+/** Passes on the memory that the `lmdb` package reuses. It would otherwise allocate a buffer for each value. */
 const encoder = {
   encode: (bytes: Uint8Array): Uint8Array => bytes,
-  decode: (shared: Uint8Array): Buffer => Buffer.from(shared.subarray(0, shared.length)),
+  decode: (shared: Uint8Array): Uint8Array => shared,
 };
 
 const APPEND = { append: true };
+
+/** The rows of a scan are copied into slabs of this size. */
+const SCAN_SLAB_BYTES = 32 * 1024;
+
+/** The number of times that a commit is tried if LMDB's free list fails it. */
+const COMMIT_ATTEMPTS_MAX = 4;
 
 type Access = 'durable' | 'unsynced' | 'read-only';
 
@@ -84,7 +91,10 @@ interface Untyped {
  */
 export class StateEnvironment {
   readonly path: string;
+  /** Called before a failed commit is repeated. */
+  onRepeatedWrite: ((error: unknown) => void) | undefined;
   readonly #root: Root;
+  readonly #slabs = new ByteSlabs(SCAN_SLAB_BYTES);
   readonly #rowEncoder = new RowEncoder();
   readonly #fileId: string | null;
 
@@ -167,7 +177,7 @@ export class StateEnvironment {
     if (bytes === undefined) {
       throw makeError('it is missing');
     }
-    return decodeAppliedState(bytes, makeError);
+    return decodeAppliedState(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length), makeError);
   }
 
   /**
@@ -178,7 +188,7 @@ export class StateEnvironment {
   sums(view: Transaction | null = null): RowSums {
     const stored = this.#getBytes(SUMS_KEY, view);
     // Safe: the row has passed its checksum, so `write` has encoded it.
-    const record = stored && (sumsCodec.decode(decodeRow(SUMS_KEY, stored, this.path)) as [number, RowSums]);
+    const record = stored && (sumsCodec.decode(checkedValue(SUMS_KEY, stored, this.path)) as [number, RowSums]);
     return record?.[0] === this.applied(view).lastApplied.index ? record[1] : sumsOf(null);
   }
 
@@ -186,9 +196,9 @@ export class StateEnvironment {
    * Returns a value that is valid only until the next read, because it may be a view of a buffer that LMDB reuses.
    * @throws CorruptionError if the row is corrupt
    */
-  get(key: RowKey): Uint8Array | null {
-    const stored = this.#getBytes(key, null);
-    return stored === undefined ? null : decodeRow(key, stored, this.path);
+  get(key: RowKey, view: Transaction | null = null): Uint8Array | null {
+    const stored = this.#getBytes(key, view);
+    return stored === undefined ? null : checkedValue(key, stored, this.path);
   }
 
   /**
@@ -203,7 +213,7 @@ export class StateEnvironment {
     const found = this.#root.getRange(view === null ? direction : { ...direction, transaction: view });
     try {
       for (const { key, value } of found) {
-        yield [key, decodeRow(key, value, this.path)];
+        yield [key, this.#slabs.copyOf(checkedValue(key, value, this.path))];
       }
     } catch (error) {
       throw lmdbError('read the state', this.path, error);
@@ -247,26 +257,16 @@ export class StateEnvironment {
     return this.#root.useReadTransaction();
   }
 
-  /** Writes atomically, and resolves when durable. Calls must not overlap, and none may follow a failed call. */
+  /** Writes atomically, and resolves when durable. Calls must not overlap, and none may follow a call that has rejected. */
   async write(changes: Iterable<RowChange>, applied: AppliedState, sums: RowSums): Promise<void> {
-    const root = this.#root;
     const sumsRow: RowChange = [SUMS_KEY, sumsCodec.encode([applied.lastApplied.index, sums])];
-    const rows = this.#rowEncoder.encode([...changes, sumsRow]);
-    const record = encodeAppliedState(applied);
-    await this.#commit(() =>
-      root.batch(() => {
-        // This callback must not throw: the operations queued so far would still be committed.
-        for (const [key, stored] of rows) {
-          if (stored === null) {
-            void root.remove(key);
-          } else {
-            void root.put(key, stored);
-          }
-        }
-        void root.put(APPLIED_KEY, record);
-      }),
-    );
+    await this.#store([...this.#rowEncoder.encode([...changes, sumsRow]), [APPLIED_KEY, encodeAppliedState(applied)]]);
     this.#checkVisible(applied);
+  }
+
+  /** Like `write`, but leaves the position and the sums as they are. */
+  async writeRows(changes: readonly RowChange[]): Promise<void> {
+    await this.#store(this.#rowEncoder.encode(changes));
   }
 
   /**
@@ -304,18 +304,58 @@ export class StateEnvironment {
     await this.#root.close();
   }
 
+  async #store(rows: readonly StoredRow[]): Promise<void> {
+    const root = this.#root;
+    await this.#commit(() =>
+      root.batch(() => {
+        // This callback must not throw: the operations queued so far would still be committed.
+        for (const [key, stored] of rows) {
+          if (stored === null) {
+            void root.remove(key);
+          } else {
+            void root.put(key, stored);
+          }
+        }
+      }),
+    );
+    root.resetReadTxn();
+  }
+
+  /**
+   * The free list of lmdb 3.5.12 fails a few valid commits, before they write anything. The outcome depends on the layout
+   * of that list, so a commit that changes no row comes before each further attempt.
+   */
   async #commit(start: () => Promise<unknown>): Promise<void> {
-    try {
-      await start();
-    } catch (error) {
-      const cause = await causeOfFailedWrite(this.path, await causeOfFailedCommit(error));
-      throw lmdbError('write the state', this.path, cause);
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        if (attempt > 1) {
+          await this.#commitNothing();
+        }
+        await start();
+        return;
+      } catch (failure) {
+        const cause = await causeOfFailedWrite(this.path, await causeOfFailedCommit(failure));
+        const error = lmdbError('write the state', this.path, cause);
+        if (!isFreeListFailure(cause) || attempt === COMMIT_ATTEMPTS_MAX) {
+          throw error;
+        }
+        this.onRepeatedWrite?.(error);
+      }
+    }
+  }
+
+  /** Stores the record of the applied position again. A state that is being built has none yet. */
+  async #commitNothing(): Promise<void> {
+    // An outdated record beside newer rows would apply entries twice after a crash.
+    this.#root.resetReadTxn();
+    const record = this.#getBytes(APPLIED_KEY, null);
+    if (record !== undefined) {
+      await this.#root.put(APPLIED_KEY, Buffer.copyBytesFrom(record, 0, record.length));
     }
   }
 
   /** Checks that reads see the commit, because the in-memory copy of its changes is about to be dropped. */
   #checkVisible({ lastApplied }: AppliedState): void {
-    this.#root.resetReadTxn();
     const { index } = this.applied().lastApplied;
     if (index === lastApplied.index) {
       return;
@@ -325,116 +365,14 @@ export class StateEnvironment {
     );
   }
 
-  /** The result is valid until the next read. */
-  #getBytes(key: RowKey, view: Transaction | null): Buffer | undefined {
+  /** The result is valid until the next read, and only its first `length` bytes are. */
+  #getBytes(key: RowKey, view: Transaction | null): Uint8Array | undefined {
     try {
-      const shared = this.#root.getBinaryFast(key, view === null ? undefined : { transaction: view });
-      return shared && Buffer.from(shared.buffer, shared.byteOffset, shared.length);
+      return this.#root.getBinaryFast(key, view === null ? undefined : { transaction: view });
     } catch (error) {
       throw lmdbError('read the state', this.path, error);
     }
   }
-}
-
-/** A key and its value with the checksum appended, or `null` for a removal. */
-type StoredRow = readonly [key: RowKey, stored: Uint8Array | null];
-
-const CRC_BYTES = 4;
-
-/** Writes up to this size are encoded in a reused buffer. Larger writes get their own allocation. */
-const REUSED_BYTES_MAX = 4 * 1024 * 1024;
-
-const scratch = Buffer.alloc(ROW_KEY_BYTES_MAX);
-
-/**
- * Appends a checksum to each row. LMDB has no checksums, so it would otherwise return corrupt bytes as a value.
- *
- * ```text
- *   value | CRC-32 of key and value : u32
- * ```
- *
- * All rows of a write share one buffer, because the LMDB binding looks up the address of each distinct buffer.
- */
-class RowEncoder {
-  /** Reused between writes, because fresh memory would cost a page fault every few rows. */
-  #buffer: Buffer = Buffer.allocUnsafeSlow(0);
-
-  /** The returned rows are valid until the next call. */
-  encode(changes: readonly RowChange[]): readonly StoredRow[] {
-    let sizeBytes = 0;
-    for (const [key, value] of changes) {
-      if (value !== null) {
-        sizeBytes += key.length + value.byteLength + CRC_BYTES;
-      }
-    }
-    const slab = this.#take(sizeBytes);
-    const { buffer } = slab;
-    const stored: StoredRow[] = [];
-    let at = 0;
-    for (const [key, value] of changes) {
-      if (value === null) {
-        stored.push([key, null]);
-        continue;
-      }
-      // The key is copied in front of the value only so that one checksum covers both.
-      const start = putKey(key, slab, at);
-      slab.set(value, start);
-      const end = start + value.byteLength;
-      putU32(slab, end, crcIn(slab, at, end));
-      at = end + CRC_BYTES;
-      stored.push([key, new Uint8Array(buffer, start, at - start)]);
-    }
-    return stored;
-  }
-
-  #take(sizeBytes: number): Buffer {
-    if (sizeBytes > REUSED_BYTES_MAX) {
-      return Buffer.allocUnsafeSlow(sizeBytes);
-    }
-    if (sizeBytes > this.#buffer.byteLength) {
-      this.#buffer = Buffer.allocUnsafeSlow(Math.min(2 * sizeBytes, REUSED_BYTES_MAX));
-    }
-    return this.#buffer;
-  }
-}
-
-/**
- * Verifies the checksum of a stored row and returns its value, which may be a view of `stored`.
- * @throws CorruptionError if the checksum does not match
- */
-function decodeRow(key: RowKey, stored: Buffer, path: string): Uint8Array {
-  const valueBytes = stored.byteLength - CRC_BYTES;
-  if (valueBytes < 0) {
-    throw corrupt(path, key, `it has only ${stored.byteLength} bytes`);
-  }
-  const value = firstBytes(stored, valueBytes);
-  const expected = stored.readUInt32LE(valueBytes);
-  const keyEnd = putKey(key, scratch, 0);
-  const keyCrc = crcIn(scratch, 0, keyEnd);
-  const found = crcIn(value, 0, valueBytes, keyCrc);
-  if (found !== expected) {
-    throw corrupt(path, key, `the checksum is ${hex(found)} instead of ${hex(expected)}`);
-  }
-  return value;
-}
-
-/**
- * Returns the first `count` bytes, as a copy for a small buffer and otherwise as a view. V8 keeps arrays of up to 64
- * bytes on its heap and must move them to create a view, so copying them is ten times as fast.
- */
-function firstBytes(stored: Buffer, count: number): Uint8Array {
-  if (stored.byteLength > 64) {
-    return new Uint8Array(stored.buffer, stored.byteOffset, count);
-  }
-  const copy = new Uint8Array(count);
-  for (let at = 0; at < count; at += 1) {
-    copy[at] = stored[at] ?? 0;
-  }
-  return copy;
-}
-
-function corrupt(path: string, key: RowKey, problem: string): CorruptionError {
-  return new CorruptionError(`row ${JSON.stringify(key)} in ${path} is corrupt: ${problem}; ${CORRUPTION_HINT}`);
 }
 
 /** Loads the native package on first use, so that a bundle that stores nothing on disk can run without it. */

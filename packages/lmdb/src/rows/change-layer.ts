@@ -1,9 +1,15 @@
-/** An in-memory overlay of row changes on top of the stored rows, with caches that keep range scans over it fast. */
+/** The changes of one group of entries, which can be rolled back, with caches that keep range scans over them fast. */
 import { mergedChanges, mergedRows, type Row, type RowChange, SortedChanges } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
 
 /** The approximate memory overhead of one change: its key and its map entry. */
 const CHANGE_BYTES = 100;
+
+/** Rows that can be scanned. They do not change while a transaction is open. */
+export interface RowSource {
+  /** @param mayChange - True in a transaction that can write, which makes it likely that the rows are needed again. */
+  rows(range: RowRange, mayChange: boolean): Iterator<Row, unknown>;
+}
 
 interface UndoRecord {
   readonly key: RowKey;
@@ -29,6 +35,10 @@ export class ChangeLayer {
   #heads: QueueHeads | null = null;
   /** Whether a changed row exists without this layer, for the rows that `addedRows` has looked up. */
   #existsBelow: Map<RowKey, boolean> | null = null;
+  /**
+   * The results of `TransactionScope.derive`, by row. A change of the row removes its result, and a rollback removes all.
+   */
+  readonly derived: Map<RowKey, unknown> = new Map();
 
   get count(): number {
     return this.#changes.size;
@@ -48,6 +58,7 @@ export class ChangeLayer {
     this.writeCount += 1;
     const before = this.#changes.get(key);
     this.#undo?.push({ key, before, sizeBytes: this.#sizeBytes });
+    this.derived.delete(key);
     this.#changes.set(key, value);
     if (this.#unsorted !== this.#changes) {
       this.#unsorted.set(key, value);
@@ -105,13 +116,6 @@ export class ChangeLayer {
     return count;
   }
 
-  /** Applies the changes of a newer layer to this one. */
-  absorb(newer: ChangeLayer): void {
-    for (const [key, value] of newer.#changes) {
-      this.set(key, value);
-    }
-  }
-
   /** A snapshot of the changes in a range, as sources for `mergedRows`, newest first. */
   sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {
     if (this.#unsorted.size > 0) {
@@ -128,19 +132,20 @@ export class ChangeLayer {
    * A snapshot of the merged rows in a range, with at least `limit` rows if there are that many. The results are
    * cached, so `below` must have the same rows in every call.
    */
-  rowsOver(below: Pick<ChangeLayer, 'sources'>, range: RowRange, limit: number): IterableIterator<Row> {
+  rowsOver(below: RowSource, range: RowRange, limit: number): IterableIterator<Row> {
     if (limit === 1) {
       this.#heads ??= new QueueHeads();
       return this.#heads.first(range, () => this.rowsOver(below, range, Number.POSITIVE_INFINITY)).values();
     }
     this.#removed ??= new RemovedRuns();
-    return this.#removed.rows(range, (rest) => [...this.sources(rest), ...below.sources(rest)]);
+    return this.#removed.rows(range, (rest) => [...this.sources(rest), below.rows(rest, true)]);
   }
 
   #rollBack(replaced: readonly UndoRecord[]): void {
     if (replaced.length === 0) {
       return;
     }
+    this.derived.clear();
     this.#removed = null;
     this.#heads = null;
     for (const { key, before, sizeBytes } of replaced.toReversed()) {

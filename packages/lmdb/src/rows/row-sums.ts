@@ -27,12 +27,6 @@ export interface RowSum {
   readonly sizeBytes: number;
 }
 
-/** The share of one row in the sums, before and after it was changed. */
-export interface SumChange {
-  readonly before: RowSum;
-  readonly after: RowSum;
-}
-
 export interface RowSums {
   /** The sum of all rows, or `null` while it is unknown. */
   readonly total: RowSum | null;
@@ -57,29 +51,44 @@ export function addRows(sum: RowSum, rows: readonly Row[]): RowSum {
   return { hash, sizeBytes };
 }
 
-/** Returns the share of one row in the sums. */
-export function sumOfRow(key: RowKey, value: Uint8Array | null): RowSum {
-  return { hash: hashOfRow(key, value), sizeBytes: value?.byteLength ?? 0 };
-}
+/** The sums of a state that is being changed and scrubbed. */
+export class RunningSums {
+  readonly #total: { hash: number; sizeBytes: number } | null;
+  #scrubbed: { hash: number; sizeBytes: number };
+  #scrubbedKey: RowKey;
 
-/** Returns the sums after `changes`. */
-export function addChanges(
-  { total, scrubbed, scrubbedKey }: RowSums,
-  changes: ReadonlyMap<RowKey, SumChange>,
-): RowSums {
-  const newTotal = { ...(total ?? NO_ROWS) };
-  const newScrubbed = { ...scrubbed };
-  for (const [key, { before, after }] of changes) {
-    const hash = after.hash - before.hash;
-    const sizeBytes = after.sizeBytes - before.sizeBytes;
-    newTotal.hash = (newTotal.hash + hash) >>> 0;
-    newTotal.sizeBytes += sizeBytes;
-    if (key <= scrubbedKey) {
-      newScrubbed.hash = (newScrubbed.hash + hash) >>> 0;
-      newScrubbed.sizeBytes += sizeBytes;
+  constructor({ total, scrubbed, scrubbedKey }: RowSums) {
+    this.#total = total && { ...total };
+    this.#scrubbed = { ...scrubbed };
+    this.#scrubbedKey = scrubbedKey;
+  }
+
+  /** A copy, which later changes do not affect. */
+  get current(): RowSums {
+    return {
+      total: this.#total && { ...this.#total },
+      scrubbed: { ...this.#scrubbed },
+      scrubbedKey: this.#scrubbedKey,
+    };
+  }
+
+  /** Adds the difference between a row's new share and its old one. */
+  addChange(key: RowKey, hash: number, sizeBytes: number): void {
+    if (this.#total !== null) {
+      this.#total.hash = (this.#total.hash + hash) >>> 0;
+      this.#total.sizeBytes += sizeBytes;
+    }
+    if (key <= this.#scrubbedKey) {
+      this.#scrubbed.hash = (this.#scrubbed.hash + hash) >>> 0;
+      this.#scrubbed.sizeBytes += sizeBytes;
     }
   }
-  return { total: total && newTotal, scrubbed: newScrubbed, scrubbedKey };
+
+  /** Advances the scrub. `rows` are all rows after its position, up to and including `lastKey`. */
+  addScrubbed(rows: readonly Row[], lastKey: RowKey): void {
+    this.#scrubbed = { ...addRows(this.#scrubbed, rows) };
+    this.#scrubbedKey = lastKey;
+  }
 }
 
 /**
@@ -98,6 +107,6 @@ export function checkTotal(found: RowSum, total: RowSum | null, path: string): v
  * Hashes a row, ignoring the order of its value's properties. The library's own records, such as sessions, count as 0,
  * because the node adds them to the checksum separately.
  */
-function hashOfRow(key: RowKey, value: Uint8Array | null): number {
+export function hashOfRow(key: RowKey, value: Uint8Array | null): number {
   return value === null || key.startsWith(RECORDS) ? 0 : hashOfEntry(key, value);
 }

@@ -143,14 +143,20 @@ export function* mergedRows(
   }
 }
 
-/** Like `mergedRows`, but includes the removals. It does not close the sources, so they must be in memory. */
+/** Like `mergedRows`, but includes the removals. */
 export function* mergedChanges(
   sources: readonly Iterator<RowChange, unknown>[],
   isReverse: boolean,
 ): Generator<RowChange, void> {
-  const open: Source[] = sources.map((changes) => ({ changes, head: headOf(changes) }));
-  for (let change = firstOf(open, isReverse); change !== null; change = firstAfter(change[0], open, isReverse)) {
-    yield change;
+  try {
+    const open: Source[] = sources.map((changes) => ({ changes, head: headOf(changes) }));
+    for (let change = firstOf(open, isReverse); change !== null; change = firstAfter(change[0], open, isReverse)) {
+      yield change;
+    }
+  } finally {
+    for (const changes of sources) {
+      changes.return?.();
+    }
   }
 }
 

@@ -3,7 +3,7 @@
  *
  * ```text
  *   row key = 0x02 | table name : string | key
- *   key     = 0x03 | number                       64 bits, big-endian, see numberBytes
+ *   key     = 0x03 | number                       64 bits, big-endian, see buildNumber
  *           | 0x04 | string
  *           | 0x05 | key*                         the parts of a list
  *   string  = UTF-8, with 0x00 escaped as 0x00 0xff | 0x00
@@ -76,7 +76,7 @@ const NUMBER_BYTES = 8;
 const scratch = new DataView(new ArrayBuffer(NUMBER_BYTES));
 
 /** Keys below this length are written byte by byte, which is faster than a call into native code. */
-const LONG_KEY_BYTES = 48;
+const LONG_KEY_BYTES = 32;
 
 /** Writes the bytes of a key at `start`, and returns the offset after them. */
 export function putKey(key: RowKey, target: Buffer, start: number): number {
@@ -98,7 +98,7 @@ export function tablePrefix(table: string): RowKey {
 }
 
 export function rowKey(prefix: RowKey, key: StateKey): RowKey {
-  const bytes = prefix + keyBytes(key);
+  const bytes = keyBytes(key, prefix);
   if (bytes.length > ROW_KEY_BYTES_MAX) {
     throw new RangeError(`key has ${bytes.length} bytes including its table name; the limit is ${ROW_KEY_BYTES_MAX}`);
   }
@@ -155,34 +155,81 @@ function checkedLength(bytes: RowKey): RowKey {
   return bytes;
 }
 
-/** Encodes a key without its table, and without a limit on its length. */
-export function keyBytes(key: StateKey): string {
-  return typeof key === 'object' ? LIST + partsBytes(key) : partBytes(key);
-}
-
-function prefixBytes(prefix: string | readonly (string | number)[]): string {
-  return typeof prefix === 'string' ? STRING + stringBytes(prefix) : LIST + partsBytes(prefix);
-}
-
-function partsBytes(parts: readonly (string | number)[]): string {
-  if (!Array.isArray(parts)) {
-    throw notAKey(parts);
-  }
-  let bytes = '';
-  for (const part of parts) {
-    bytes += partBytes(part);
-  }
+/**
+ * Encodes a key after `prefix`, without a limit on its length. The result is one piece of memory, which V8 hashes,
+ * compares and reads several times as fast as the result of `+`.
+ */
+export function keyBytes(key: StateKey, prefix: RowKey = ''): string {
+  const end = buildKey(key, putKey(prefix, roomFor(0, prefix.length), 0));
+  const bytes = built.toString('latin1', 0, end);
+  built = ROOM;
   return bytes;
 }
 
-function partBytes(part: string | number): string {
+/** Returns `keyBytes(key, prefix) === row` for a row that has this prefix, without creating a string. */
+export function isKeyOf(row: RowKey, key: StateKey, prefix: RowKey): boolean {
+  const end = buildKey(key, 0);
+  let isEqual = prefix.length + end === row.length;
+  for (let at = 0; isEqual && at < end; at += 1) {
+    isEqual = built[at] === row.charCodeAt(prefix.length + at);
+  }
+  built = ROOM;
+  return isEqual;
+}
+
+const ROOM = Buffer.alloc(2 * ROW_KEY_BYTES_MAX);
+
+/** The key that is being encoded. It is larger than `ROOM` only for a key that is too long to be stored. */
+let built = ROOM;
+
+/** Returns `built`, with room for `count` bytes after its first `start`. */
+function roomFor(start: number, count: number): Buffer {
+  if (start + count > built.length) {
+    built = Buffer.concat([built], 2 * (start + count));
+  }
+  return built;
+}
+
+/** Like the functions below, it writes into `built` from `start` on, and returns the offset after the last byte. */
+function buildKey(key: StateKey, start: number): number {
+  if (typeof key !== 'object') {
+    return buildPart(key, start);
+  }
+  if (!Array.isArray(key)) {
+    throw notAKey(key);
+  }
+  roomFor(start, 1)[start] = LIST.charCodeAt(0);
+  let at = start + 1;
+  for (const part of key) {
+    at = buildPart(part, at);
+  }
+  return at;
+}
+
+function buildPart(part: string | number, start: number): number {
   if (typeof part === 'string') {
-    return `${STRING}${stringBytes(part)}${END}`;
+    return buildString(part, start);
   }
   if (typeof part === 'number') {
-    return NUMBER + numberBytes(part);
+    return buildNumber(part, start);
   }
   throw notAKey(part);
+}
+
+function buildString(text: string, start: number): number {
+  const bytes = stringBytes(text);
+  const target = roomFor(start, bytes.length + 2);
+  target[start] = STRING.charCodeAt(0);
+  const end = putKey(bytes, target, start + 1);
+  target[end] = END.charCodeAt(0);
+  return end + 1;
+}
+
+function prefixBytes(prefix: string | readonly (string | number)[]): string {
+  if (typeof prefix !== 'string' && typeof prefix !== 'object') {
+    throw notAKey(prefix);
+  }
+  return typeof prefix === 'string' ? STRING + stringBytes(prefix) : keyBytes(prefix);
 }
 
 function notAKey(value: unknown): TypeError {
@@ -192,20 +239,19 @@ function notAKey(value: unknown): TypeError {
 /**
  * Encodes an IEEE 754 double so that byte order is numeric order: flips the sign bit, or all bits if it is negative.
  */
-function numberBytes(value: number): string {
+function buildNumber(value: number, start: number): number {
   if (!Number.isFinite(value)) {
     throw new RangeError(`${value} is not a valid key: use a finite number`);
   }
   // Adding 0 turns -0 into 0, so that both are the same key.
   scratch.setFloat64(0, value + 0);
   invert(value < 0);
-  const high = scratch.getUint32(0);
-  const low = scratch.getUint32(4);
-  // biome-ignore format: one 32-bit word per line
-  return String.fromCharCode(
-    high >>> 24, (high >>> 16) & 0xff, (high >>> 8) & 0xff, high & 0xff,
-    low >>> 24, (low >>> 16) & 0xff, (low >>> 8) & 0xff, low & 0xff,
-  );
+  const target = roomFor(start, 1 + NUMBER_BYTES);
+  target[start] = NUMBER.charCodeAt(0);
+  for (let at = 0; at < NUMBER_BYTES; at += 1) {
+    target[start + 1 + at] = scratch.getUint8(at);
+  }
+  return start + 1 + NUMBER_BYTES;
 }
 
 function readNumber(bytes: string, start: number): number {

@@ -4,9 +4,8 @@ import { types } from 'node:util';
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { Commands } from 'zlayer-consensus/ports';
 import { checkOptions, type OptionRules, ValueCodec } from 'zlayer-consensus/toolkit';
-import type { ChangeLayer } from './change-layer.ts';
-import type { RowChange } from './sorted-changes.ts';
-import { mergedRows, type Row } from './sorted-changes.ts';
+import type { ChangeLayer, RowSource } from './change-layer.ts';
+import type { Row } from './sorted-changes.ts';
 import {
   type KeyRange,
   keyOf,
@@ -85,12 +84,10 @@ export interface StateTransaction {
 }
 
 /** The rows that a transaction's changes are layered over. */
-export interface StateRows {
+export interface StateRows extends RowSource {
   /** Returns the encoded value, or `null` if there is no such row. The value is valid only until the next read. */
-  get(key: RowKey): Uint8Array | null;
+  get(key: RowKey, mayChange: boolean): Uint8Array | null;
   count(range: RowRange): number;
-  /** Sources for `mergedRows`, newest first. They do not change while a transaction is open. */
-  sources(range: RowRange): readonly Iterator<RowChange, unknown>[];
 }
 
 type RowIterator = Iterator<Row, unknown>;
@@ -134,7 +131,7 @@ export class TransactionScope {
   readonly checkMistake: MistakeCheck;
   readonly #rows: StateRows;
   readonly #changes: ChangeLayer | null;
-  readonly #ranges = new Set<Iterator<unknown>>();
+  #ranges: Set<RowIterator> | null = null;
   #isOpen = true;
   #failure: { readonly error: unknown } | null = null;
 
@@ -148,17 +145,34 @@ export class TransactionScope {
     this.check();
     try {
       const change = this.#changes?.get(key);
-      return change === undefined ? this.#rows.get(key) : change;
+      return change === undefined ? this.#rows.get(key, this.#changes !== null) : change;
     } catch (error) {
       throw this.#fail(error);
     }
+  }
+
+  /**
+   * Returns what `derive` makes of a row's encoded value. The requests of a group share the result until the row changes,
+   * so it must never be modified, and never reach the application. It is for the few rows that each request reads.
+   * A result of `undefined` is not shared.
+   */
+  derive<T>(key: RowKey, derive: (bytes: Uint8Array | null) => T): T {
+    this.check();
+    // Safe: all callers derive the same from one row.
+    const known = this.#changes?.derived.get(key) as T | undefined;
+    if (known !== undefined) {
+      return known;
+    }
+    const result = derive(this.get(key));
+    this.#changes?.derived.set(key, result);
+    return result;
   }
 
   count(range: RowRange): number {
     this.check();
     try {
       const storedCount = this.#rows.count(range);
-      const addedCount = this.#changes?.addedRows(range, (key) => this.#rows.get(key)) ?? 0;
+      const addedCount = this.#changes?.addedRows(range, (key) => this.#rows.get(key, true)) ?? 0;
       return storedCount + addedCount;
     } catch (error) {
       throw this.#fail(error);
@@ -174,14 +188,14 @@ export class TransactionScope {
     }
   }
 
-  /** Returns a snapshot of the rows in a range. */
-  range(range: RowRange, limit: number): RowIterator {
+  /** Returns a snapshot of the first `limit` rows in a range. */
+  range(range: RowRange, limit: number): IteratorObject<Row, undefined> {
     this.check();
     try {
-      const rows =
-        this.#changes?.rowsOver(this.#rows, range, limit) ?? mergedRows(this.#rows.sources(range), range.isReverse);
+      const rows = this.#changes?.rowsOver(this.#rows, range, limit) ?? this.#rows.rows(range, false);
+      this.#ranges ??= new Set();
       this.#ranges.add(rows);
-      return rows;
+      return new ScopedRows(this, rows, limit);
     } catch (error) {
       throw this.#fail(error);
     }
@@ -206,7 +220,7 @@ export class TransactionScope {
 
   release(rows: RowIterator): void {
     rows.return?.();
-    this.#ranges.delete(rows);
+    this.#ranges?.delete(rows);
   }
 
   check(): void {
@@ -220,10 +234,10 @@ export class TransactionScope {
 
   close(): void {
     this.#isOpen = false;
-    for (const rows of this.#ranges) {
+    for (const rows of this.#ranges ?? []) {
       rows.return?.();
     }
-    this.#ranges.clear();
+    this.#ranges = null;
   }
 
   #fail(cause: unknown): unknown {
@@ -231,6 +245,35 @@ export class TransactionScope {
     const error = isStoreError ? cause : new StorageError('the state could not be read or changed', cause);
     this.#failure ??= { error };
     return error;
+  }
+}
+
+/** The rows of `TransactionScope.range`. It releases them when it ends. */
+class ScopedRows extends Iterator<Row, undefined> {
+  readonly #scope: TransactionScope;
+  readonly #rows: RowIterator;
+  #left: number;
+
+  constructor(scope: TransactionScope, rows: RowIterator, limit: number) {
+    super();
+    this.#scope = scope;
+    this.#rows = rows;
+    this.#left = limit;
+  }
+
+  next(): IteratorResult<Row, undefined> {
+    const next = this.#left >= 1 ? this.#scope.next(this.#rows) : null;
+    if (next === null || next.done === true) {
+      return this.return();
+    }
+    this.#left -= 1;
+    return next;
+  }
+
+  override return(): IteratorReturnResult<undefined> {
+    this.#left = 0;
+    this.#scope.release(this.#rows);
+    return { done: true, value: undefined };
   }
 }
 
@@ -268,7 +311,7 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
       throw new RangeError(`limit must be 0 or more, not ${limit}`);
     }
     const rows = this.scope.range(rowRange(this.prefix, options), limit);
-    return new TableRows<Key, Value>({ scope: this.scope, prefix: this.prefix, rows, limit });
+    return new TableRows<Key, Value>(this.scope, this.prefix, rows);
   }
 }
 
@@ -300,20 +343,15 @@ export function encodeRowValue(value: unknown): Uint8Array {
   return bytes;
 }
 
-interface TableRowsDeps {
-  readonly scope: TransactionScope;
-  readonly prefix: RowKey;
-  readonly rows: RowIterator;
-  readonly limit: number;
-}
-
 class TableRows<Key extends StateKey, Value> implements IterableIterator<readonly [Key, Value]> {
-  readonly #deps: TableRowsDeps;
-  #left: number;
+  readonly #scope: TransactionScope;
+  readonly #prefix: RowKey;
+  readonly #rows: Iterator<Row, undefined>;
 
-  constructor(deps: TableRowsDeps) {
-    this.#deps = deps;
-    this.#left = deps.limit;
+  constructor(scope: TransactionScope, prefix: RowKey, rows: Iterator<Row, undefined>) {
+    this.#scope = scope;
+    this.#prefix = prefix;
+    this.#rows = rows;
   }
 
   [Symbol.iterator](): this {
@@ -321,21 +359,18 @@ class TableRows<Key extends StateKey, Value> implements IterableIterator<readonl
   }
 
   next(): IteratorResult<readonly [Key, Value], undefined> {
-    const { scope, prefix, rows } = this.#deps;
-    scope.check();
-    const next = this.#left >= 1 ? scope.next(rows) : { done: true as const, value: undefined };
+    this.#scope.check();
+    const next = this.#rows.next();
     if (next.done === true) {
-      return this.return();
+      return next;
     }
-    this.#left -= 1;
     const [row, bytes] = next.value;
     // Unchecked casts: the application declares the types of the table's keys and values.
-    return { done: false, value: [keyOf(prefix, row) as Key, scope.decode(bytes) as Value] };
+    return { done: false, value: [keyOf(this.#prefix, row) as Key, this.#scope.decode(bytes) as Value] };
   }
 
   return(): IteratorReturnResult<undefined> {
-    this.#left = 0;
-    this.#deps.scope.release(this.#deps.rows);
+    this.#rows.return?.();
     return { done: true, value: undefined };
   }
 }

@@ -24,7 +24,7 @@ import {
   putU32,
   splitFrames,
 } from 'zlayer-consensus/toolkit';
-import type { Row } from '../rows/sorted-changes.ts';
+import type { Row, RowChange } from '../rows/sorted-changes.ts';
 import { putKey, ROW_KEY_BYTES_MAX } from '../rows/state-key.ts';
 import { VALUE_BYTES_MAX } from '../rows/state-transaction.ts';
 
@@ -63,8 +63,8 @@ export function checkFormat(codecId: string): void {
 }
 
 /** The encoded size of a row. */
-export function frameBytesOf([key, value]: Row): number {
-  return ROW_HEADER_BYTES + key.length + value.byteLength;
+export function frameBytesOf([key, value]: RowChange): number {
+  return ROW_HEADER_BYTES + key.length + (value?.byteLength ?? 0);
 }
 
 /** Encodes a frame. The caller owns the returned bytes. */

@@ -4,9 +4,10 @@ import type { Transaction } from 'lmdb';
 import { ConsensusError, type LogIndex, SnapshotError } from 'zlayer-consensus';
 import type { AppliedState, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
 import { backgroundTimers } from 'zlayer-consensus/toolkit';
+import { firstUnwrittenKey } from '../disk/sliced-write.ts';
 import type { StateEnvironment } from '../disk/state-environment.ts';
 import { addRows, checkTotal, NO_ROWS, sumsOf } from '../rows/row-sums.ts';
-import type { Row } from '../rows/sorted-changes.ts';
+import type { Row, RowChange } from '../rows/sorted-changes.ts';
 import { ALL_ROWS, type RowKey, type RowRange } from '../rows/state-key.ts';
 import {
   corruptSnapshot,
@@ -43,6 +44,10 @@ export class StateView implements StateSnapshot {
     const pinned = environment.pin();
     try {
       this.applied = environment.applied(pinned);
+      // The store opens a view when a write has just ended, and the next one needs a commit before it can store a mark.
+      if (firstUnwrittenKey(environment, pinned) !== null) {
+        throw new SnapshotError('the state is being written');
+      }
     } catch (error) {
       pinned.done();
       throw error;
@@ -133,8 +138,8 @@ export class StateView implements StateSnapshot {
  * Takes the rows that fill one frame, and closes the source. That many rows can be read and hashed in a few
  * milliseconds.
  */
-export function firstRows(source: Iterable<Row>): readonly Row[] {
-  const rows: Row[] = [];
+export function firstRows<Change extends RowChange>(source: Iterable<Change>): readonly Change[] {
+  const rows: Change[] = [];
   let sizeBytes = 0;
   for (const row of source) {
     rows.push(row);

@@ -33,8 +33,10 @@ import {
   runAtEntry,
   STRING,
   SYNC_FUNCTION,
+  systemClock,
   systemFileSystem,
 } from 'zlayer-consensus/toolkit';
+import { finishSlicedWrite } from '../disk/sliced-write.ts';
 import { StateDirectory } from '../disk/state-directory.ts';
 import { ChangeLayer } from '../rows/change-layer.ts';
 import { NO_ROWS, sumsOf } from '../rows/row-sums.ts';
@@ -50,7 +52,8 @@ import {
 } from '../rows/state-transaction.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from '../snapshots/snapshot-format.ts';
 import { restoreState } from '../snapshots/state-snapshot.ts';
-import { fillsGroup, StateStore } from './state-store.ts';
+import { StateStore } from './state-store.ts';
+import { fillsGroup } from './write-policy.ts';
 
 /** A call to `apply` that is paused because too many changes are waiting to be written. */
 interface WaitingApply<Request, Response> {
@@ -124,6 +127,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   #opening: Promise<AppliedState> | null = null;
   #restoring: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
+  #onRepeatedWrite: StoreOptions['onRepeatedWrite'];
 
   /**
    * Does no I/O. The node opens the state machine when it starts.
@@ -152,6 +156,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       return Promise.reject(new StorageError('this LmdbStateMachine is already open: each node needs its own'));
     }
     this.#isInUse = true;
+    this.#onRepeatedWrite = options?.onRepeatedWrite;
     this.#opening = this.#open(identity, options).finally(() => {
       this.#opening = null;
     });
@@ -183,7 +188,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     if (this.#isApplying) {
       throw new TypeError('cannot read inside an apply: use the transaction that apply receives');
     }
-    const result = runRead(store, read);
+    const result = runRead(store.rows, read);
     if (types.isPromise(result)) {
       // The promise rejects if the query uses the transaction later. That must not end the process.
       result.catch(() => undefined);
@@ -228,7 +233,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     };
     this.#isApplying = true;
     try {
-      return runWrite(store, changes, (rows) => request.attempt(migrations, rows, context, watchState));
+      return runWrite(store.rows, changes, (rows) => request.attempt(migrations, rows, context, watchState));
     } finally {
       this.#isApplying = false;
     }
@@ -238,7 +243,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   rehearse(run: (transaction: StateTransaction) => void): { readonly value: unknown }[] {
     const { store } = this.#checkUsable('rehearse');
     const changes = new ChangeLayer();
-    runWrite(store, changes, run);
+    runWrite(store.rows, changes, run);
     return Array.from(changes.entries(), (value) => ({ value }));
   }
 
@@ -266,8 +271,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /**
-   * Returns a checksum of the keys and the decoded values of all rows, including rows that are not written yet. Each
-   * call hashes only recently changed rows, so its cost does not depend on the size of the state.
+   * Returns a checksum of the keys and the decoded values of all rows, including rows that are not written yet. It
+   * is kept up to date, so a call reads no rows.
    * @returns `null` for a state that release 0.1.0 has written, until `checkFiles` has read all of its rows.
    */
   async checksum(): Promise<SizedChecksum | null> {
@@ -275,7 +280,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /**
-   * Postpones automatic disk writes until the returned function is called, for up to 64 MiB of changes. If `close` is
+   * Postpones automatic disk writes until the returned function is called, for up to 96 MiB of changes. If `close` is
    * called first, it discards the unwritten changes. The node holds writes while it replays its log, so that the result
    * of the replay is not stored if the node then refuses to start.
    */
@@ -346,6 +351,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   async #openStore(directory: StateDirectory): Promise<StateStore> {
     const environment = await directory.openState();
     try {
+      environment.onRepeatedWrite = this.#onRepeatedWrite;
+      await finishSlicedWrite(environment);
       return new StateStore(environment, (durationMs) => {
         this.#applyWaiting();
         this.#options.onWrite?.(durationMs);
@@ -386,12 +393,13 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     const { store } = this.#checkUsable('apply');
     store.check();
     const changes = new ChangeLayer();
+    const startedMs = systemClock.nowMs();
     this.#isApplying = true;
     try {
       let command = commands.next();
       while (command !== null) {
         try {
-          commands.respond(this.#execute(store, changes, command, mistakeCheckOf(commands)));
+          commands.respond(this.#execute(store.rows, changes, command, mistakeCheckOf(commands)));
         } catch (error) {
           throw entryFailure(command.context.logId, error, 'request');
         }
@@ -409,7 +417,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     } finally {
       this.#isApplying = false;
     }
-    store.commit(changes, commands.applied);
+    store.commit(changes, commands.applied, startedMs);
   }
 
   /**
@@ -418,7 +426,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    * `FailedRequest` finds that the error may be specific to this node.
    */
   #execute(
-    store: StateRows,
+    rows: StateRows,
     changes: ChangeLayer,
     { request, context }: Command<Request>,
     checkMistake: MistakeCheck,
@@ -427,7 +435,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     try {
       return changes.atomically(() => {
         const response = runWrite(
-          store,
+          rows,
           changes,
           (transaction) =>
             request instanceof MigrationRequest

@@ -6,10 +6,11 @@ import type { StateReader, StoredRow } from 'zlayer-consensus/offline';
 import { BOOLEAN, checkOptions, isDirectoryInUse, isWritable, required } from 'zlayer-consensus/toolkit';
 import { checkDataFile } from '../disk/file-check.ts';
 import { lmdbError } from '../disk/lmdb-errors.ts';
+import { unwrittenChanges } from '../disk/sliced-write.ts';
 import { readOwner } from '../disk/state-directory.ts';
 import { StateEnvironment } from '../disk/state-environment.ts';
 import { addRows, checkTotal, NO_ROWS } from '../rows/row-sums.ts';
-import type { Row } from '../rows/sorted-changes.ts';
+import { mergedRows, type Row } from '../rows/sorted-changes.ts';
 import { ALL_ROWS, splitRowKey } from '../rows/state-key.ts';
 import { corruptSnapshot, decodeFrames } from '../snapshots/snapshot-format.ts';
 
@@ -43,7 +44,7 @@ export async function openStateReader(path: string, options: { readonly isInUse:
   const view = environment.pin();
   function* checkedRows(): Generator<Row, void> {
     let sum = NO_ROWS;
-    for (const row of environment.rows(ALL_ROWS, view)) {
+    for (const row of mergedRows([unwrittenChanges(environment, view), environment.rows(ALL_ROWS, view)], false)) {
       sum = addRows(sum, [row]);
       yield row;
     }

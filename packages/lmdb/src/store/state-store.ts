@@ -2,58 +2,18 @@
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
-import { backgroundTimers, hex, systemClock } from 'zlayer-consensus/toolkit';
+import { backgroundTimers, heapForStateBytes, hex, systemClock } from 'zlayer-consensus/toolkit';
+import { SLICED_CLUSTER_VERSION, writeInSlices } from '../disk/sliced-write.ts';
 import type { StateEnvironment } from '../disk/state-environment.ts';
-import { ChangeLayer, RemovedRuns } from '../rows/change-layer.ts';
-import {
-  addChanges,
-  addRows,
-  checkTotal,
-  type RowSum,
-  type RowSums,
-  type SumChange,
-  sumOfRow,
-  sumsOf,
-} from '../rows/row-sums.ts';
-import type { RowChange } from '../rows/sorted-changes.ts';
-import { mergedRows } from '../rows/sorted-changes.ts';
-import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from '../rows/state-key.ts';
-import type { StateRows } from '../rows/state-transaction.ts';
+import type { ChangeLayer } from '../rows/change-layer.ts';
+import { checkTotal, type RowSums, RunningSums, sumsOf } from '../rows/row-sums.ts';
+import { mergedChanges, mergedRows, type Row, type RowChange } from '../rows/sorted-changes.ts';
+import { ALL_ROWS, RECORDS, RECORDS_RANGE } from '../rows/state-key.ts';
+import { CLUSTER_VERSION_RECORD, versionIn } from '../rows/stored-versions.ts';
 import { firstRows, StateView } from '../snapshots/state-snapshot.ts';
-
-/**
- * A write starts when the pending changes reach any of these thresholds. The thresholds are a trade-off. Larger batches
- * write less for scattered keys, because more rows share a page. But they block the event loop for longer, and make the
- * replay after a crash longer.
- */
-const WRITE_AFTER = Object.freeze({ entries: 4096, changes: 8192, bytes: 2 * 1024 * 1024 });
-
-/** A group of entries ends when its changes reach either of these limits, so that the event loop gets a turn. */
-const GROUP_MAX = Object.freeze({ changes: 2048, bytes: WRITE_AFTER.bytes });
-
-/**
- * Changed rows are hashed when there are this many, and not all at once when a write starts. Reading and hashing them
- * would take three quarters of the time for which a write blocks the event loop.
- */
-const HASH_AFTER_CHANGES = 1024;
-
-/** While a write is in flight, applies pause when the pending changes reach either of these limits. */
-const PENDING_MAX = Object.freeze({ changes: 8192, bytes: 8 * 1024 * 1024 });
-
-/**
- * The size at which pending changes are written even while `isHeld` is set, so that they fit in memory. Writes are held
- * during the replay at startup, so that nothing is stored if the node finds the replay's result wrong. A crash loses
- * far fewer changes than this. By the time a replay reaches this size, it has therefore passed every entry that the
- * previous process had applied.
- */
-const HELD_BYTES_MAX = 64 * 1024 * 1024;
-
-/**
- * The limits of the cache that holds the hashes of recently written rows: its total size, and the assumed overhead of
- * one entry. Without the cache, updating the checksum must read and hash the old row, which adds a third to the cost of
- * a write.
- */
-const RECENT_SUMS = Object.freeze({ bytesMax: 4 * 1024 * 1024, entryBytes: 100 });
+import { BufferedRows } from './buffered-rows.ts';
+import type { ChangeWindow } from './change-window.ts';
+import { WritePolicy } from './write-policy.ts';
 
 const CHECKSUM_METHOD = 'zlayer-lmdb-sum/1';
 
@@ -70,7 +30,7 @@ const SCRUB_PAUSE_MS = 60_000;
 const CONVERSION_STEPS = 32;
 
 /**
- * Buffers changes in memory and writes them in large batches. Each batch is one LMDB transaction that includes the
+ * Buffers changes in memory and writes them in large windows. Each window is written atomically together with the
  * applied position, so the disk always holds the state after some entry, though not necessarily the last:
  *
  * ```text
@@ -85,51 +45,50 @@ const CONVERSION_STEPS = 32;
  * write.
  *
  * A transaction per `apply` call would add two device writes to every response, on the disk that the log needs. With
- * random keys it would also write one page per row, whereas the rows of a batch share pages. Running LMDB without
+ * random keys it would also write one page per row, whereas the rows of a window share pages. Running LMDB without
  * syncing does not help: with `noSync` a power failure can corrupt the file, and `noMetaSync` still syncs the data of
  * every commit.
  */
-export class StateStore implements StateRows {
+export class StateStore {
   readonly environment: StateEnvironment;
+  readonly rows: BufferedRows;
   /**
    * True while changes are kept in memory instead of being written, except by `flush`. See `StateMachine.holdWrites`.
    */
   isHeld = false;
-  /** Set it to start the next write without waiting for a full batch. That write clears it. */
+  /** Set it to start the next write without waiting for a full window. That write clears it. */
   isWriteDue = false;
-  readonly #onWriteEnd: (durationMs: number) => void;
+  readonly #onCommit: (durationMs: number) => void;
+  readonly #policy = new WritePolicy(heapForStateBytes());
   readonly #views = new Set<StateView>();
-  readonly #removed = new RemovedRuns();
   readonly #viewsClosed = Promise.withResolvers<void>();
   #applied: AppliedState;
   #written: AppliedState;
-  #pending = new ChangeLayer();
-  /** The changes of the write in flight, or of the last write if it failed. */
-  #writing: ChangeLayer | null = null;
+  /** The applied index when the pending window began, and the time that its entries have taken. */
+  #windowIndex: number;
+  #applyMs = 0;
   #write: Promise<void> | null = null;
+  /** The share of the write in flight that is done. */
+  #progress = 0;
   /**
-   * The sums of the row hashes without the changes in `#pending`. The scrub therefore still checks a stored row that a
-   * command has read and replaced. If that row was outdated, the states of the nodes can be equal nevertheless.
+   * The sums of all applied rows. A change subtracts the hash of the value that it replaces. If a faulty disk has returned
+   * an outdated value, the total therefore stays wrong, which the scrub finds even if the row is gone by then.
    */
-  #sums: RowSums;
-  /** How the rows in `#pending` change the sums. Missing or outdated for the rows in `#unhashed`. */
-  readonly #pendingSums = new Map<RowKey, SumChange>();
-  /** The rows in `#pending` that have changed since they were last hashed. */
-  readonly #unhashed = new Set<RowKey>();
-  /** A cache of the hashes and sizes of recently changed rows. It is emptied when it is full. */
-  readonly #recentSums = new Map<RowKey, RowSum>();
-  #recentBytes = 0;
+  #sums: RunningSums;
   #scrubDueMs = Number.NEGATIVE_INFINITY;
   #failure: ConsensusError | null = null;
   #isRetired = false;
 
-  /** @param onWriteEnd Called after every write, whether it succeeded or failed, with the time that it took. */
-  constructor(environment: StateEnvironment, onWriteEnd: (durationMs: number) => void) {
+  /** @param onCommit Called after every LMDB transaction, whether it succeeded or failed, with the time that it took. */
+  constructor(environment: StateEnvironment, onCommit: (durationMs: number) => void) {
     this.environment = environment;
-    this.#onWriteEnd = onWriteEnd;
+    this.rows = new BufferedRows(environment);
+    this.#onCommit = onCommit;
     this.#applied = environment.applied();
     this.#written = this.#applied;
-    this.#sums = environment.sums();
+    this.#windowIndex = this.#applied.lastApplied.index;
+    this.#sums = new RunningSums(environment.sums());
+    this.#readStoredVersion();
   }
 
   get applied(): AppliedState {
@@ -138,45 +97,13 @@ export class StateStore implements StateRows {
 
   /** True if applies may continue. Also true after a failure, so that waiting applies fail instead of hanging. */
   get hasCapacity(): boolean {
-    return this.#write === null || !exceeds(this.#pending, PENDING_MAX);
-  }
-
-  get(key: RowKey): Uint8Array | null {
-    const change = this.#pending.get(key);
-    return change === undefined ? this.#getBelowPending(key) : change;
-  }
-
-  #getBelowPending(key: RowKey): Uint8Array | null {
-    const change = this.#writing?.get(key);
-    return change === undefined ? this.environment.get(key) : change;
-  }
-
-  count(range: RowRange): number {
-    const writing = this.#isWriteInvisible() ? this.#writing : null;
-    return (
-      this.environment.count(range) +
-      (writing?.addedRows(range, (key) => this.environment.get(key)) ?? 0) +
-      this.#pending.addedRows(range, (key) => this.#getBelowPending(key))
-    );
-  }
-
-  /** True if the environment lacks the changes of `#writing`. Reads may see a commit before its promise resolves. */
-  #isWriteInvisible(): boolean {
-    return this.#writing !== null && this.environment.applied().lastApplied.index === this.#written.lastApplied.index;
-  }
-
-  sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {
-    return [this.#removed.rows(range, (rest) => this.#layers(rest))];
-  }
-
-  #layers(range: RowRange): readonly Iterator<RowChange, unknown>[] {
-    return [...this.#pending.sources(range), ...(this.#writing?.sources(range) ?? []), this.environment.rows(range)];
+    return this.#write === null || !this.#policy.mustWait(this.rows.pending, this.#progress);
   }
 
   /** Yields the library's named records, such as client sessions. */
   *records(): Generator<StateRecord, void> {
-    for (const [key, bytes] of mergedRows(this.#layers(RECORDS_RANGE), false)) {
-      yield [key.slice(RECORDS.length), bytes];
+    for (const [key, bytes] of mergedRows(this.rows.sources(RECORDS_RANGE), false)) {
+      yield [key.slice(RECORDS.length), bytes.slice()];
     }
   }
 
@@ -187,23 +114,17 @@ export class StateStore implements StateRows {
     }
   }
 
-  /** Adds the changes of a group of entries. The store takes ownership of `changes`. */
-  commit(changes: ChangeLayer, applied: AppliedState): void {
-    for (const [key, value] of changes.entries()) {
-      if (value !== null) {
-        this.#removed.onPut(key);
-      }
-      this.#unhashed.add(key);
-    }
-    if (this.#pending.count === 0) {
-      this.#pending = changes;
-    } else {
-      this.#absorb(changes);
+  /** Adds the changes of a group of entries, which began to be applied at `startedMs`. */
+  commit(changes: ChangeLayer, applied: AppliedState, startedMs: number): void {
+    try {
+      this.rows.add(changes.entries(), this.#sums, (error) => this.#fail(error));
+    } catch (error) {
+      // Only some of the changes were added, and a partial group must never be written.
+      this.#failure = new StorageError('changes could not be buffered in memory', error);
+      throw this.#failure;
     }
     this.#applied = applied;
-    if (this.#unhashed.size >= HASH_AFTER_CHANGES) {
-      this.#hashChanges();
-    }
+    this.#applyMs += systemClock.nowMs() - startedMs;
     this.#writeIfFull();
   }
 
@@ -231,11 +152,10 @@ export class StateStore implements StateRows {
     return this.#openView();
   }
 
-  /** The checksum of everything applied so far; `null` while the total is unknown. It reads only the changed rows. */
+  /** The checksum of everything applied so far; `null` while the total is unknown. */
   checksum(): SizedChecksum | null {
-    this.#hashChanges();
     this.check();
-    const { total } = addChanges(this.#sums, this.#pendingSums);
+    const { total } = this.#sums.current;
     return total && { method: CHECKSUM_METHOD, value: hex(total.hash), sizeBytes: total.sizeBytes };
   }
 
@@ -252,72 +172,36 @@ export class StateStore implements StateRows {
       } catch (error) {
         this.#fail(error);
       }
-      if (this.#sums.total !== null || steps === CONVERSION_STEPS) {
+      if (this.#sums.current.total !== null || steps === CONVERSION_STEPS) {
         break;
       }
       await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
+    // Queries alone can make a write due, and so can a scrub.
+    this.#writeIfFull();
     if (!this.#isRetired) {
       this.check();
     }
   }
 
   #scrubStep(): void {
-    const { total, scrubbed, scrubbedKey } = this.#sums;
-    const stored = this.environment.rows({ ...ALL_ROWS, from: scrubbedKey, isAfterFrom: true });
-    const writing = this.#writing?.sources({ ...ALL_ROWS, from: `${scrubbedKey}\0` }) ?? [];
-    const rows = firstRows(mergedRows([...writing, stored], false));
-    const last = rows.at(-1);
+    const { total, scrubbed, scrubbedKey } = this.#sums.current;
+    const changes = firstRows(
+      mergedChanges(this.rows.sources({ ...ALL_ROWS, from: scrubbedKey, isAfterFrom: true }), false),
+    );
+    const last = changes.at(-1);
     if (last !== undefined) {
-      this.#sums = { total, scrubbed: addRows(scrubbed, rows), scrubbedKey: last[0] };
+      this.#sums.addScrubbed(
+        changes.filter((change): change is Row => change[1] !== null),
+        last[0],
+      );
       return;
     }
     checkTotal(scrubbed, total, this.environment.path);
-    this.#sums = sumsOf(scrubbed);
+    this.#sums = new RunningSums(sumsOf(scrubbed));
     this.#scrubDueMs = systemClock.nowMs() + SCRUB_PAUSE_MS;
     // The state's first checksum must be stored even if nothing changes.
     this.isWriteDue ||= total === null;
-    this.#writeIfFull();
-  }
-
-  /** Brings `#pendingSums` up to date, or fails the store. */
-  #hashChanges(): void {
-    if (this.#failure !== null) {
-      return;
-    }
-    try {
-      for (const key of this.#unhashed) {
-        const before = this.#pendingSums.get(key)?.before ?? this.#sumBelowPending(key);
-        const after = sumOfRow(key, this.get(key));
-        this.#pendingSums.set(key, { before, after });
-        this.#cacheSum(key, after);
-      }
-      this.#unhashed.clear();
-    } catch (error) {
-      this.#fail(error);
-    }
-  }
-
-  /** Valid only for a row that is not in `#pendingSums`, because the cache has the new sums of those rows. */
-  #sumBelowPending(key: RowKey): RowSum {
-    return this.#recentSums.get(key) ?? sumOfRow(key, this.#getBelowPending(key));
-  }
-
-  #cacheSum(key: RowKey, after: RowSum): void {
-    const { size } = this.#recentSums;
-    // Do not cache removed rows, such as the rows of ended sessions. They would fill the cache even if the state is
-    // small.
-    if (after.sizeBytes === 0) {
-      this.#recentSums.delete(key);
-    } else {
-      this.#recentSums.set(key, after);
-    }
-    const addedEntries = this.#recentSums.size - size;
-    this.#recentBytes += addedEntries * (RECENT_SUMS.entryBytes + key.length);
-    if (this.#recentBytes > RECENT_SUMS.bytesMax) {
-      this.#recentSums.clear();
-      this.#recentBytes = 0;
-    }
   }
 
   #openView(): StateView {
@@ -358,58 +242,63 @@ export class StateStore implements StateRows {
     }
   }
 
-  #absorb(changes: ChangeLayer): void {
-    try {
-      this.#pending.absorb(changes);
-    } catch (error) {
-      // Only some of the changes were absorbed, and a partial group must never be written.
-      this.#failure = new StorageError('changes could not be buffered in memory', error);
-      throw this.#failure;
-    }
-  }
-
   #writeIfFull(): void {
-    const entries = this.#applied.lastApplied.index - this.#written.lastApplied.index;
-    const isFull = this.isWriteDue || entries >= WRITE_AFTER.entries || exceeds(this.#pending, WRITE_AFTER);
-    const mustWrite = this.isHeld ? this.#pending.sizeBytes >= HELD_BYTES_MAX : isFull;
+    const { count, sizeBytes, passedRemovals } = this.rows.pending;
+    const entryCount = this.#applied.lastApplied.index - this.#windowIndex;
+    const window = { count, sizeBytes, passedRemovals, entryCount, applyMs: this.#applyMs };
+    const mustWrite = this.isHeld ? this.#policy.overflowsHold(window) : this.isWriteDue || this.#policy.isFull(window);
     if (mustWrite) {
       this.#startWrite();
     }
   }
 
   #startWrite(): void {
-    if (this.#write !== null) {
+    if (this.#write !== null || this.#failure !== null) {
       return;
     }
-    this.#hashChanges();
-    if (this.#failure !== null) {
-      return;
-    }
-    this.#sums = addChanges(this.#sums, this.#pendingSums);
-    this.#pendingSums.clear();
-    const changes = this.#pending;
-    const applied = this.#applied;
     this.isWriteDue = false;
-    this.#writing = changes;
-    this.#pending = new ChangeLayer();
-    this.#write = this.#finishWrite(this.environment.write(changes.entries(), applied, this.#sums), applied);
+    this.#windowIndex = this.#applied.lastApplied.index;
+    this.#applyMs = 0;
+    const window = this.rows.beginWrite(this.#written.lastApplied.index);
+    this.#write = this.#runWrite(window, this.#applied, this.#sums.current);
   }
 
-  async #finishWrite(write: Promise<void>, applied: AppliedState): Promise<void> {
-    const startedMs = systemClock.nowMs();
+  async #runWrite(window: ChangeWindow, applied: AppliedState, sums: RowSums): Promise<void> {
+    let startedMs = systemClock.nowMs();
     try {
-      await write;
+      for await (const progress of this.#transactionsOf(window, applied, sums)) {
+        this.#progress = progress;
+        if (progress < 1) {
+          this.#onCommit(systemClock.nowMs() - startedMs);
+          startedMs = systemClock.nowMs();
+        }
+      }
+      this.#readStoredVersion();
       this.#written = applied;
-      this.#writing = null;
+      this.rows.endWrite();
     } catch (error) {
       this.#fail(error);
     }
     const durationMs = systemClock.nowMs() - startedMs;
     this.#write = null;
-    if (this.#failure === null) {
-      this.#writeIfFull();
+    this.#progress = 0;
+    this.#writeIfFull();
+    this.#onCommit(durationMs);
+  }
+
+  /** Yields the share of the window that is written, after each transaction. */
+  async *#transactionsOf(window: ChangeWindow, applied: AppliedState, sums: RowSums): AsyncGenerator<number, void> {
+    const changes = (): Iterable<RowChange> => window.changesIn(ALL_ROWS);
+    if (this.#policy.isSliced(window)) {
+      yield* writeInSlices(this.environment, { changes, count: window.count, applied, sums });
+    } else {
+      await this.environment.write(changes(), applied, sums);
     }
-    this.#onWriteEnd(durationMs);
+  }
+
+  #readStoredVersion(): void {
+    this.#policy.canSlice ||=
+      versionIn(this.environment.get(RECORDS + CLUSTER_VERSION_RECORD)) >= SLICED_CLUSTER_VERSION;
   }
 
   #closeIfUnused(): void {
@@ -417,13 +306,4 @@ export class StateStore implements StateRows {
       this.#viewsClosed.resolve();
     }
   }
-}
-
-/** True if the changes of a group of entries should be committed before more are added. */
-export function fillsGroup(changes: ChangeLayer): boolean {
-  return exceeds(changes, GROUP_MAX);
-}
-
-function exceeds(layer: ChangeLayer, limit: { readonly changes: number; readonly bytes: number }): boolean {
-  return layer.count >= limit.changes || layer.sizeBytes >= limit.bytes;
 }

@@ -3,9 +3,9 @@
  * indexes, and the trial of its migration finds a row that an index refuses. Steps have done the bulk of the work before.
  */
 
+import { allRowsOf, type EncodedRows } from '../rows/encoded-rows.ts';
 import { keyBytes, type StateKey, tablePrefix } from '../rows/state-key.ts';
 import { type Catalogue, READY } from './catalogue.ts';
-import { allRowsOf, type EncodedRows } from './encoded-rows.ts';
 import { addEntry } from './entries.ts';
 import { type Index, labelOf } from './keys.ts';
 import type { Schema } from './schema.ts';

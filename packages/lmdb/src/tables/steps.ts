@@ -5,9 +5,9 @@
  * docs/internals/formats.md.
  */
 
+import { allRowsOf, type EncodedRows } from '../rows/encoded-rows.ts';
 import { keyBytes, keyOf, type RowRange, tablePrefix } from '../rows/state-key.ts';
 import type { Catalogue, IndexStatus } from './catalogue.ts';
-import { allRowsOf, type EncodedRows } from './encoded-rows.ts';
 import { addOrSkip } from './entries.ts';
 import { type Index, type IndexIdentity, indexOf } from './keys.ts';
 import { after } from './selection.ts';

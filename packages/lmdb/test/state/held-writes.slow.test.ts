@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import { entry, makeDirectory, openMachine } from './state-kit.ts';
 
 for (const [megabytes, isWritten] of [
-  [20, false],
-  [80, true],
+  [80, false],
+  [110, true],
 ] as const) {
   test(`a replay that changes ${megabytes} MB is ${isWritten ? 'partly' : 'not'} on disk while writes are held`, async (t) => {
     const directory = makeDirectory(t);

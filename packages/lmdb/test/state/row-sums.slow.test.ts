@@ -7,7 +7,7 @@ import { StateEnvironment } from '../../src/disk/state-environment.ts';
 import type { StateTransaction } from '../../src/rows/state-transaction.ts';
 import { openStateReader } from '../../src/store/state-reader.ts';
 import { entry, history, type Machine, makeDirectory, openMachine, restore, take, untilOnDisk } from './state-kit.ts';
-import { TransactionFixture } from './transaction-fixture.ts';
+import { openFixture, TransactionFixture } from './transaction-fixture.ts';
 
 type AnyMachine = Machine | TransactionFixture['machine'];
 
@@ -67,40 +67,34 @@ test('the checksum does not depend on when changes were written, or on a restart
   assert.equal(await checksumOf(restored), await checksumOf(buffered));
 });
 
-test('a write reads no row that was written recently', async (context) => {
-  const machine = await openMachine(context);
-  await machine.apply([entry(1, { set: { a: 1 } })]);
-  await untilOnDisk(machine);
-  await machine.apply([entry(2, { set: { a: 2 } })]);
+test('a row that a command reads and then changes is looked up once, and not again while it is unwritten', async (context) => {
+  const fixture = await openFixture(context);
+  await fixture.apply((rows) => rows.table('pairs').put('a', 1));
+  await fixture.writeToDisk();
   const get = context.mock.method(StateEnvironment.prototype, 'get');
-  await untilOnDisk(machine);
-  assert.equal(get.mock.callCount(), 0);
+  const increment = (rows: StateTransaction): void => {
+    for (const key of ['a', 'new']) {
+      rows.table('pairs').put(key, Number(rows.table('pairs').get(key) ?? 0) + 1);
+    }
+  };
+  await fixture.apply(increment);
+  await fixture.apply(increment);
+  await checksumOf(fixture.machine);
+  assert.equal(get.mock.callCount(), 2);
 });
 
-test('many changed rows are hashed before their write starts, and not again by a checksum', async (context) => {
-  const machine = await openMachine(context);
-  await machine.apply([entry(1, { set: Object.fromEntries(Array.from({ length: 1024 }, (_, at) => [keyOf(at), 1])) })]);
-  const get = context.mock.method(StateEnvironment.prototype, 'get');
-  await checksumOf(machine);
-  await untilOnDisk(machine);
-  assert.equal(get.mock.callCount(), 0);
-});
-
-test('the sum of a removed row is not cached, and the checksum is right when the row returns', async (context) => {
+test('the checksum is right when a removed row returns', async (context) => {
   const [machine, buffered] = [await openMachine(context), await openMachine(context)];
   const entries = [entry(1, { set: { a: 1 } }), entry(2, { remove: ['a'] }), entry(3, { set: { a: 2 } })];
   for (const each of entries) {
     await untilOnDisk(machine);
     await machine.apply([each]);
   }
-  const get = context.mock.method(StateEnvironment.prototype, 'get');
-  await untilOnDisk(machine);
-  assert.equal(get.mock.callCount(), 1);
   await buffered.apply(entries);
   assert.equal(await checksumOf(machine), await checksumOf(buffered));
 });
 
-test('the checksum is right if a running write has more rows than are remembered', async (context) => {
+test('the checksum is right if a row changes while it is being written', async (context) => {
   const rows = Object.fromEntries(Array.from({ length: 3000 }, (_, at) => [keyOf(at).padEnd(1500), at]));
   const changed = { [keyOf(0).padEnd(1500)]: 'changed' };
   const [twice, once] = [await openMachine(context), await openMachine(context)];
@@ -125,11 +119,11 @@ test('neither a start nor a checksum scans rows', async (context) => {
   const directory = await filled(context, 100);
   const rows = context.mock.method(StateEnvironment.prototype, 'rows');
   const machine = await openMachine(context, directory);
-  // The library loads its own records.
+  // The start looks for redo rows, and the library loads its own records.
   const { length } = rows.mock.calls;
   await machine.apply([entry(2, { set: { [keyOf(1)]: 1 } })]);
   assert.ok((await checksumOf(machine)) !== undefined);
-  assert.deepEqual([length, rows.mock.callCount()], [1, 1]);
+  assert.deepEqual([length, rows.mock.callCount()], [2, 2]);
 });
 
 test('a lost row is found by the scrub, by a snapshot and by the offline check', async (context) => {
@@ -166,8 +160,8 @@ test('the scrub raises no alarm for rows that change around it, and continues af
   const second = await openMachine(context, directory);
   await Promise.all([second.apply([entry(7, { set: Object.fromEntries(near) })]), untilOnDisk(second)]);
   await scrub(second, 10);
-  // After the records: three steps with rows, one that finds none, and then the pause.
-  assert.equal(rows.mock.callCount(), 1 + 4);
+  // After the redo rows and the records: three steps with rows, one that finds none, and then the pause.
+  assert.equal(rows.mock.callCount(), 2 + 4);
 });
 
 test('a state of release 0.1.0 gets its checksum in steps, once, while it changes', async (context) => {
@@ -216,7 +210,6 @@ test('the offline check closes a state whose applied position cannot be read', a
 
 test('the sums are right if unwritten rows change again after they were hashed', async (context) => {
   const [stepwise, once] = [await openMachine(context), await openMachine(context)];
-  // The keys are so long that the cache of recent sums overflows.
   const rowsOf = (from: number, value: number): Record<string, number> =>
     Object.fromEntries(Array.from({ length: 1100 }, (_, at) => [keyOf(from + at).padEnd(1500), value]));
   const release = stepwise.machine.holdWrites?.();
@@ -259,7 +252,7 @@ test('the checksums differ once a command has stored a value that depends on an 
   assert.equal(checksums.size, 2);
 });
 
-test('the scrub finds an outdated row that a command has returned and removed; checksums do not', async (context) => {
+test('the scrub and the checksums find an outdated row that a command has returned and removed', async (context) => {
   const [healthy, faulty] = [await openWithTwoWrites(context, 'healthy'), await openWithTwoWrites(context, 'faulty')];
   const takeRow = (rows: StateTransaction): unknown => {
     const value = rows.table('pairs').get('a');
@@ -267,7 +260,7 @@ test('the scrub finds an outdated row that a command has returned and removed; c
     return value;
   };
   assert.deepEqual([await healthy.apply(takeRow), await faulty.apply(takeRow)], [2, 1]);
-  assert.equal(await checksumOf(faulty.machine), await checksumOf(healthy.machine));
+  assert.notEqual(await checksumOf(faulty.machine), await checksumOf(healthy.machine));
   await scrub(healthy.machine, 2);
   await assert.rejects(scrub(faulty.machine, 2), { code: 'CORRUPTION' });
 });

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { AppHost } from 'zlayer-consensus/app';
 import { startTestCluster } from '../../../testing/src/index.ts';
 import { LmdbStateMachine, table, tableBuilder } from '../../src/index.ts';
-import { EncodedRows } from '../../src/tables/encoded-rows.ts';
+import { EncodedRows } from '../../src/rows/encoded-rows.ts';
 
 interface Item {
   shop: string;

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Database } from '../../src/index.ts';
+import { EncodedRows } from '../../src/rows/encoded-rows.ts';
 import { ROW_KEY_BYTES_MAX } from '../../src/rows/state-key.ts';
 import { Catalogue } from '../../src/tables/catalogue.ts';
 import { openDatabase } from '../../src/tables/database.ts';
-import { EncodedRows } from '../../src/tables/encoded-rows.ts';
 import { Schema } from '../../src/tables/schema.ts';
 import { boundsOf, cursorOf } from '../../src/tables/selection.ts';
 import { openFixture } from '../state/transaction-fixture.ts';

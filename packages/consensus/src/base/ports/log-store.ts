@@ -24,6 +24,8 @@ export interface StoreOptions {
   readonly storageTimeoutMs?: number | undefined;
   /** Called if obsolete data cannot be removed. That only wastes space, so the node logs it and continues. */
   readonly onCleanupFailure?: ((error: unknown) => void) | undefined;
+  /** Called if a write has failed without changing anything, and the store repeats it. The node logs the error. */
+  readonly onRepeatedWrite?: ((error: unknown) => void) | undefined;
   /**
    * Lets a snapshot store register, during `open`, the removal of data that an older release has left. The node runs
    * the cleanup once the state has loaded and the log is compacted, and skips it if either of these steps fails.

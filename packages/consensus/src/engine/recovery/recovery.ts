@@ -87,7 +87,12 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     cleanups.push(cleanup);
   };
   const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure, deferCleanup });
-  const opening = stateMachine.open(identity, { storageTimeoutMs });
+  const onRepeatedWrite = (error: unknown): void =>
+    logger.warn(
+      { nodeId, error },
+      'a write of the state has failed, and is repeated; if this recurs, verify the state',
+    );
+  const opening = stateMachine.open(identity, { storageTimeoutMs, onRepeatedWrite });
   const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
   // Throws if the log is new although the state or the snapshot is not, which means that the log was lost.
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));

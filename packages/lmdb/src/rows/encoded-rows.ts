@@ -1,15 +1,8 @@
-/** The rows of a transaction by their encoded keys, which declared tables compare and use as positions. */
+/** The rows of a transaction by their encoded keys, which the library's tables compare and use as positions. */
 
-import { BEYOND, NAMED_TABLES, type RowKey, type RowRange, splitRowKey, tablePrefix } from '../rows/state-key.ts';
-import {
-  encodeRowValue,
-  type StateReadTransaction,
-  scopeOf,
-  type TransactionScope,
-} from '../rows/state-transaction.ts';
-
-/** A key and its encoded value, which is valid only until the next read. */
-export type EncodedRow = readonly [at: RowKey, bytes: Uint8Array];
+import type { Row } from './sorted-changes.ts';
+import { BEYOND, NAMED_TABLES, type RowKey, type RowRange, splitRowKey, tablePrefix } from './state-key.ts';
+import { encodeRowValue, type StateReadTransaction, scopeOf, type TransactionScope } from './state-transaction.ts';
 
 /** Returns the range of all rows of the table that has this prefix. */
 export function allRowsOf(prefix: RowKey): RowRange {
@@ -37,6 +30,15 @@ export class EncodedRows {
     return bytes === null ? undefined : this.decode(bytes);
   }
 
+  /** Like `get`, for one of the library's own rows that most requests read. See `TransactionScope.derive`. */
+  shared(at: RowKey): unknown {
+    return this.#scope.derive(at, (bytes) => (bytes === null ? null : (this.decode(bytes) ?? null))) ?? undefined;
+  }
+
+  derive<T extends object>(at: RowKey, derive: (bytes: Uint8Array | null) => T): T {
+    return this.#scope.derive(at, derive);
+  }
+
   put(at: RowKey, value: unknown): void {
     this.#scope.set(at, encodeRowValue(value));
   }
@@ -50,21 +52,8 @@ export class EncodedRows {
   }
 
   /** Iterates over the rows that the range has now, whatever is written meanwhile. */
-  range(range: RowRange, limit: number = Number.POSITIVE_INFINITY): IteratorObject<EncodedRow, undefined> {
-    const scope = this.#scope;
-    if (range.from >= range.to) {
-      return [].values();
-    }
-    const rows = scope.range(range, limit);
-    const end = (): IteratorReturnResult<undefined> => {
-      scope.release(rows);
-      return { done: true, value: undefined };
-    };
-    const next = (): IteratorResult<EncodedRow, undefined> => {
-      const result = scope.next(rows);
-      return result.done === true ? end() : result;
-    };
-    return Iterator.from({ next, return: end }).take(limit);
+  range(range: RowRange, limit: number = Number.POSITIVE_INFINITY): IteratorObject<Row, undefined> {
+    return range.from < range.to ? this.#scope.range(range, limit) : [].values();
   }
 
   /** Returns the first key of a range, or `undefined` if the range is empty. */

@@ -1,0 +1,143 @@
+/** The window of unwritten changes, and the rules for when it is written. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { SeededRandom } from '../../../testing/src/seeded-random.ts';
+import { StateEnvironment } from '../../src/disk/state-environment.ts';
+import { LmdbStateMachine } from '../../src/index.ts';
+import type { RowRange } from '../../src/rows/state-key.ts';
+import { ChangeWindow } from '../../src/store/change-window.ts';
+import { hashOfKey, NO_SLOT } from '../../src/store/key-index.ts';
+import { type WindowUsage, WritePolicy } from '../../src/store/write-policy.ts';
+import { Replica } from './replica.ts';
+import { makeDirectory } from './state-kit.ts';
+
+const MIB = 1024 * 1024;
+
+function set(window: ChangeWindow, key: string, value: Uint8Array | null, isStored: boolean, hash = hashOfKey(key)) {
+  const slot = window.find(key, hash);
+  window.set(slot === NO_SLOT ? window.add(key, hash, isStored) : slot, value, 0);
+}
+
+for (const seed of [1, 2, 3]) {
+  test(`has the changes of a model, in any range (seed ${seed})`, () => {
+    const random = new SeededRandom(seed);
+    const [window, model] = [new ChangeWindow(), new Map<string, Uint8Array | null>()];
+    const isStored = (key: string): boolean => Number(key) % 10 === 0 && Number(key) > 1600;
+    const drawKey = (): string => `${1000 + random.below(900)}`;
+    for (let step = 0; step < 9000; step += 1) {
+      // The leaves split, become empty, and fill again.
+      const isRemoval = random.chance(Math.floor(step / 3000) === 1 ? 1 : 0.2);
+      const key = isRemoval && step >= 5000 && step < 5900 ? `${step - 4000}` : drawKey();
+      const value = isRemoval ? null : new Uint8Array(random.pick([0, 1, 9, 9, 4096, 4097, 70_000])).fill(step);
+      // With the third seed, many keys have the same hash.
+      set(window, key, value, isStored(key), seed === 3 ? -(Number(key) % 5) : hashOfKey(key));
+      value === null && !isStored(key) ? model.delete(key) : model.set(key, value);
+      if (step % 50 === 0) {
+        const isReverse = random.chance(0.5);
+        const range: RowRange = { from: drawKey(), to: drawKey(), isReverse, isAfterFrom: !isReverse && random.chance(0.5) };
+        const expected = [...model]
+          .filter(([key]) => (range.isAfterFrom ? key > range.from : key >= range.from) && key < range.to)
+          .sort(([a], [b]) => (a < b === isReverse ? 1 : -1));
+        assert.deepEqual([...window.changesIn(range)], expected);
+        const added = expected.reduce((sum, [key, value]) => sum + Number(value !== null) - Number(isStored(key)), 0);
+        assert.deepEqual([window.addedRows(range), window.count], [added, model.size]);
+        assert.equal(window.hasChangesIn(range), expected.length > 0);
+      }
+    }
+  });
+}
+
+test('a row that changes again and again takes the memory of one', () => {
+  for (const sizes of [[100], [MIB, MIB + 1]]) {
+    const window = new ChangeWindow();
+    for (let step = 0; step < 20; step += 1) {
+      set(window, 'key', new Uint8Array(sizes[step % sizes.length] ?? 0), true);
+    }
+    assert.ok(window.sizeBytes < (sizes[0] ?? 0) + 200, `${window.sizeBytes} bytes`);
+  }
+});
+
+function policyOf(heapBytes: number, canSlice = true): WritePolicy {
+  return Object.assign(new WritePolicy(heapBytes), { canSlice });
+}
+
+const SMALL: WindowUsage = { count: 20_000, sizeBytes: 4 * MIB, entryCount: 5000, applyMs: 100, passedRemovals: 0 };
+
+test('a window grows beyond one transaction only if it can be sliced, and if its rows are small', () => {
+  assert.equal(policyOf(4096 * MIB).isFull(SMALL), false);
+  assert.equal(policyOf(4096 * MIB, false).isFull(SMALL), true);
+  assert.equal(policyOf(4096 * MIB).isFull({ ...SMALL, count: 4096 }), true);
+});
+
+for (const [field, limit] of [
+  ['count', 131_072],
+  ['entryCount', 32_768],
+  ['applyMs', 2000],
+  ['passedRemovals', 80_001],
+] as const) {
+  test(`a large window is full at a ${field} of ${limit}`, () => {
+    const isFull = (value: number) => policyOf(4096 * MIB).isFull({ ...SMALL, [field]: value });
+    assert.deepEqual([isFull(limit - 1), isFull(limit)], [false, true]);
+  });
+}
+
+test('a window takes at most 32 MiB, and an eighth of the heap', () => {
+  for (const [heapBytes, limit] of [
+    [4096 * MIB, 32 * MIB],
+    [64 * MIB, 8 * MIB],
+  ] as const) {
+    const isFull = (sizeBytes: number) => policyOf(heapBytes).isFull({ ...SMALL, count: 100_000, sizeBytes });
+    assert.deepEqual([isFull(limit - 1), isFull(limit)], [false, true]);
+  }
+});
+
+test('applies get more room as a sliced write proceeds', () => {
+  const waits = [0, 0.1, 0.2].map((progress) => policyOf(4096 * MIB).mustWait(SMALL, progress));
+  assert.deepEqual(waits, [true, true, false]);
+});
+
+test('a write starts once the entries of a window have taken two seconds', async (context) => {
+  let nowMs = 0;
+  const machine = new LmdbStateMachine<number, number>({
+    directory: makeDirectory(context),
+    apply: (_rows, durationMs) => (nowMs += durationMs),
+  });
+  const replica = await new Replica(machine).open();
+  context.mock.method(performance, 'now', () => nowMs);
+  const write = context.mock.method(StateEnvironment.prototype, 'write');
+  await replica.apply([1000]);
+  // The time between entries does not count.
+  nowMs += 60_000;
+  await replica.apply([999]);
+  assert.equal(write.mock.callCount(), 0);
+  await replica.apply([1]);
+  assert.equal(write.mock.callCount(), 1);
+  await machine.close();
+});
+
+test('scans that keep passing removed rows get them written, without a further entry', async (context) => {
+  const written = Promise.withResolvers<void>();
+  let isWatching = false;
+  const machine = new LmdbStateMachine<boolean, null>({
+    directory: makeDirectory(context),
+    apply(rows, isPut) {
+      for (let key = 1; key <= 5000; key += 1) {
+        isPut ? rows.table('t').put(key, 1) : rows.table('t').remove(key);
+      }
+      rows.table('t').put(0, 1);
+      return null;
+    },
+    onWrite: () => isWatching && written.resolve(),
+  });
+  const replica = await new Replica(machine).open();
+  await replica.apply([true]);
+  await replica.flush();
+  isWatching = true;
+  await replica.apply([false]);
+  for (let scan = 0; scan < 7; scan += 1) {
+    assert.equal(machine.read((rows) => [...rows.table('t').range()].length), 1);
+  }
+  await machine.checkFiles();
+  await written.promise;
+  await machine.close();
+});
