@@ -2,6 +2,7 @@
  * *Advice* is text in which a pair of backticks encloses a command. A message of a node may quote users' keys, names and
  * errors, which can contain backticks too, so it enters advice only through `literal` or `adviceOf`.
  */
+import { hasCode } from './health-codes.ts';
 
 /** Returns advice that shows exactly this text. */
 export function literal(text: string): string {
@@ -9,17 +10,19 @@ export function literal(text: string): string {
 }
 
 /** The health reasons with a command whose messages quote nothing but IDs and times. */
-const QUOTE_NOTHING = ['NO_LEADER', 'CLOCK_SKEW', 'LOG_INCOMPLETE', 'SUPERSEDED', 'GROUPS_DIVERGED'];
+const quotesNothing = hasCode('NO_LEADER', 'CLOCK_SKEW', 'LOG_INCOMPLETE', 'SUPERSEDED', 'GROUPS_DIVERGED');
+const isTimerFailure = hasCode('TIMER_FAILS');
 
 /** Every message of `TIMER_FAILS` ends with its command, after the key and the error. */
 const TIMER_COMMAND = /`zlayer-consensus (?:timers list|groups status)`$/;
 
 /** Returns the message of a health reason as advice, with only those commands that cannot come from a user. */
-export function adviceOf({ code, message }: { readonly code: string; readonly message: string }): string {
-  if (QUOTE_NOTHING.includes(code)) {
+export function adviceOf(reason: { readonly code: string; readonly message: string }): string {
+  const { message } = reason;
+  if (quotesNothing(reason)) {
     return message;
   }
-  const command = code === 'TIMER_FAILS' ? TIMER_COMMAND.exec(message) : null;
+  const command = isTimerFailure(reason) ? TIMER_COMMAND.exec(message) : null;
   return literal(message.slice(0, command?.index)) + (command?.[0] ?? '');
 }
 

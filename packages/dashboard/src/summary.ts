@@ -2,6 +2,7 @@
 import type { AppStatus, ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
 import { literal } from './advice.ts';
 import { formatCount, formatDuration, nameIds, plural } from './format.ts';
+import { hasCode } from './health-codes.ts';
 
 export type Level = 'good' | 'risk' | 'bad' | 'unknown';
 
@@ -46,21 +47,22 @@ export interface MemberState {
 
 /** Returns the most serious state that applies to a member. */
 export function stateOf({ health, isReachable, details, ...member }: MemberStatus): MemberState {
-  const codes = details?.reasons.map(({ code }) => code) ?? [];
+  const reasons = details?.reasons ?? [];
+  // The fill of an index only reports its progress.
+  const isProgress = hasCode('INDEX_FILLING');
   const conditions: readonly (readonly [MemberState['name'], boolean])[] = [
     ['unknown', health === null && isReachable === null],
     ['unreachable', health === 'unreachable' || isReachable === false],
-    ['diverged', codes.includes('STATE_DIVERGED') || codes.includes('LOG_DIVERGED')],
-    ['split', codes.includes('STATES_DIFFER')],
-    ['leaderless', health === null && codes.includes('NO_LEADER')],
+    ['diverged', reasons.some(hasCode('STATE_DIVERGED', 'LOG_DIVERGED'))],
+    ['split', reasons.some(hasCode('STATES_DIFFER'))],
+    ['leaderless', health === null && reasons.some(hasCode('NO_LEADER'))],
     ['unknown', health === null],
     ['drained', member.isDrained],
-    ['draining', codes.includes('DRAINING')],
+    ['draining', reasons.some(hasCode('DRAINING'))],
     ['recovering', member.isRecovering],
     ['installing', member.isReceivingSnapshot],
-    ['lagging', health === 'lagging' || codes.includes('CATCHING_UP')],
-    // The fill of an index only reports its progress.
-    ['warning', codes.some((code) => code !== 'INDEX_FILLING')],
+    ['lagging', health === 'lagging' || reasons.some(hasCode('CATCHING_UP'))],
+    ['warning', !reasons.every(isProgress)],
   ];
   const name = conditions.find(([, applies]) => applies)?.[0] ?? 'healthy';
   return { name, ...STATES[name] };
@@ -89,10 +91,10 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
   if (leader !== null && leaderError === null) {
     return summarizeCluster(leader.status);
   }
-  if (health.reasons.some(({ code }) => code === 'NO_CLUSTER' || code === 'NOT_MEMBER')) {
+  if (health.reasons.some(hasCode('NO_CLUSTER', 'NOT_MEMBER'))) {
     return { level: 'unknown', title: 'Not a member', advice: `Node ${nodeId} does not belong to a cluster.` };
   }
-  const noLeader = health.reasons.find(({ code }) => code === 'NO_LEADER')?.message;
+  const noLeader = health.reasons.find(hasCode('NO_LEADER'))?.message;
   if (noLeader !== undefined && isCutOff({ status, leader, leaderError })) {
     const sentence = noLeader.replace(/^node/, 'Node');
     return { level: 'bad', title: 'No leader', advice: `Writes wait. ${sentence}.` };
@@ -174,7 +176,7 @@ function summarizeCluster(status: ClusterStatus): Summary {
   if ((faultTolerance ?? 0) < 0) {
     return verdict('bad', 'No quorum', 'Writes wait until a majority of the voters responds and has caught up.');
   }
-  if (health.reasons.some(({ code }) => code === 'LOG_STALLED')) {
+  if (health.reasons.some(hasCode('LOG_STALLED'))) {
     return verdict('bad', 'Writes are stalled', 'A majority responds, but nothing commits.');
   }
   const spare = faultTolerance ?? 0;

@@ -11,7 +11,10 @@ for (const [code, needsLeader, isEnded] of [
   ['STATE_DIVERGED', false, true],
   ['NO_LEADER', false, false],
   ['CATCHING_UP', true, false],
+  ['DRAINING', true, false],
+  ['STARTING', true, false],
   ['DISK_SLOW', true, false],
+  ['CLIENT_TLS_INVALID', true, false],
 ] as const) {
   const stream = `a stream that ${needsLeader ? 'requires' : 'does not require'} a leader`;
   test(`${stream} ${isEnded ? 'fails' : 'continues'} on a member with ${code}`, (t) => {

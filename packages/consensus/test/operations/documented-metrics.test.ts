@@ -6,6 +6,7 @@ import { describe, test } from 'node:test';
 import { hostMetrics } from '../../../groups/src/status/metrics.ts';
 import { databaseMetrics } from '../../../sqlite/src/node/thread/monitoring.ts';
 import { appMetrics } from '../../src/app/metrics.ts';
+import { HEALTH_CODES, traitsOf } from '../../src/base/telemetry/health-reason.ts';
 import { fullnessMetric } from '../../src/engine/apply/state-quota.ts';
 import { certificateMetric } from '../../src/operations/certificate-health.ts';
 import { METRICS } from '../../src/operations/metric-table.ts';
@@ -60,6 +61,32 @@ describe('documented metrics', () => {
         assert.ok(type !== 'stat' || instant, expr);
       }
     }
+  });
+
+  test('alerts and dashboard name only existing health codes', async () => {
+    for (const file of ['alerts.yml', 'alerts.test.yml', 'dashboard.json']) {
+      const text = await readFile(new URL(`examples/monitoring/${file}`, ROOT), 'utf8');
+      const selectors = text.matchAll(/health_reason\{[^}]*\bcode[=!~]+\\?"([^"\\]*)/g);
+      const named = new Set(selectors.flatMap(([, codes = '']) => codes.split('|')));
+      assert.deepEqual([...named.difference(new Set(HEALTH_CODES))], [], file);
+    }
+  });
+
+  test('every health code raises an alert, unless it only reports progress', async () => {
+    const alerts = await readFile(new URL('examples/monitoring/alerts.yml', ROOT), 'utf8');
+    const excluded =
+      /health_reason\{code!~"(.*?)"\} == 1/.exec(alerts)?.[1]?.split('|') ?? assert.fail('no general alert');
+    const hasOwnAlert = (code: string): boolean =>
+      alerts.includes(
+        `alert: Consensus${code.toLowerCase().replaceAll(/(?:^|_)(.)/g, (_, first) => first.toUpperCase())}\n`,
+      );
+    // The alert on readiness covers the codes that are not warnings.
+    assert.match(alerts, /expr: zlayer_consensus_ready == 0$/m);
+    const silent = excluded.filter((code) => traitsOf(code).isWarning && !hasOwnAlert(code));
+    assert.deepEqual(
+      silent.filter((code) => traitsOf(code).logLevel !== 'info'),
+      [],
+    );
   });
 
   test('alerts and dashboard use only existing metrics', async () => {

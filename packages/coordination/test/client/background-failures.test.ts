@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, type TestContext, test } from 'node:test';
 import { BusyError, UnauthenticatedError } from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/extension';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Keys } from '../../src/client/keys.ts';
 import type { HeldLock } from '../../src/client/lock.ts';
@@ -111,6 +112,14 @@ describe('config', () => {
     await client.config('limit', Number);
     await cluster.until(() => call.mock.callCount() > 0);
     assert.equal(call.mock.calls[0]?.arguments[1]?.isLongPoll, true);
+  });
+
+  test('stays fresh while the node has a warning of another package', SOON, async (t) => {
+    const cluster = await Cluster.start(t);
+    const [{ keys, node }] = await cluster.roles();
+    await cluster.until(() => node.health().ready);
+    handleOf(node).health.state('CLIENT_TLS_INVALID', 'the certificate file is empty');
+    assert.deepEqual(keys.freshness(), { staleMs: 0, error: null });
   });
 
   test('reports the time since the node was removed', SOON, async (t) => {

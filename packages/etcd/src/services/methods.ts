@@ -1,5 +1,5 @@
 /** Adapters that turn plain functions into handlers for unary, server-streaming and bidirectional gRPC methods. */
-import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
+import { traitsOf } from 'zlayer-consensus/toolkit';
 import type { Call } from '../grpc/grpc-call.ts';
 import type { Handler } from '../grpc/grpc-server.ts';
 import { StatusError, status } from '../grpc/status.ts';
@@ -125,10 +125,8 @@ export function bidiStream<Request>(
     const needsLeader = call.headers['hasleader'] === 'true';
     const stopChecking = every(CHECK_INTERVAL_MS, () => {
       const codes = node.health().reasons.map(({ code }) => code);
-      // A member that catches up or drains still receives changes.
-      const isCutOff = codes.some(
-        (code) => code !== 'CATCHING_UP' && code !== 'DRAINING' && !HEALTH_WARNINGS.has(code),
-      );
+      // A member that catches up still receives changes.
+      const isCutOff = codes.some((code) => code !== 'CATCHING_UP' && !traitsOf(code).isCurrent);
       missed = isCutOff ? missed + 1 : 0;
       const mustDisconnectIfCutOff = needsLeader || codes.includes('NOT_MEMBER');
       // End the stream if this member's state differs from the majority's, because its events could be wrong.
