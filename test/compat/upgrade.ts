@@ -15,8 +15,8 @@ import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
 import { type Audit, checkAudit, checkEffects, notFound, OVERFLOW_ID, throwing, withTimer } from './upgrade-writes.ts';
 
-/** The commit of release 0.10.0. Change it after each release. */
-const PREVIOUS_RELEASE = 'ca6db2edb';
+/** The commit of release 0.11.0. Change it after each release. */
+const PREVIOUS_RELEASE = 'fbcc6d508';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
@@ -121,11 +121,6 @@ class Upgrade {
       await this.#step('overflow the stack', () => this.#overflow());
     }
     await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
-    if (this.#overflows) {
-      // Only the snapshot of this graceful stop covers the overflow.
-      await this.#step('return node 1 after the overflow', () => this.#cluster.replace(1, 'previous'));
-      await this.#step('upgrade node 1 again', () => this.#cluster.replace(1, 'current'));
-    }
     await this.#holdLocks();
     await this.#step('upgrade the client', () => this.#useClient('current'));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
@@ -179,12 +174,6 @@ class Upgrade {
     }
   }
 
-  /** The previous release cannot replay the overflow. */
-  async #checkRefusal(id: number): Promise<void> {
-    const member = this.#cluster.launch(id, 'previous');
-    await assert.rejects(member.whenPrinted(/^started$/m), OVERFLOW);
-  }
-
   /** Each node must run all entries since `start` again, and get the same results. */
   async #killAll(start: ReplayStart): Promise<void> {
     const cluster = this.#cluster;
@@ -197,11 +186,8 @@ class Upgrade {
       assert.ok(coveredIndex <= start.index, `a snapshot of node ${id} covers entries that it should replay`);
       console.log(`${this.#product}: node ${id} replays at least the entries ${start.index + 1} to ${lastIndex}`);
     }
-    if (this.#overflows) {
-      await this.#checkRefusal(1);
-    }
     cluster.keepsLog = false;
-    await Promise.all(ids.map((id) => cluster.start(id, 'current', { keepsLog: this.#overflows && id === 1 })));
+    await Promise.all(ids.map((id) => cluster.start(id, 'current')));
     const expected = throwing(writes).filter((id) => id >= start.writeId);
     assert.ok(expected.length > 0, 'the log lacks commands that threw');
     if (this.#overflows) {

@@ -68,7 +68,7 @@ test('the rejection of a query ends its watch', async () => {
   assert.equal(httpStatus(await cluster.run(failureOf(results.next()))), 404);
 });
 
-test('a rejection travels in the form that release 0.10.0 accepts and relays, or names why it cannot', () => {
+test('a rejection travels in the form that release 0.11.0 accepts and relays, or names why it cannot', () => {
   const thrown = { name: 'Rejection', message: 'no', fields: { code: 'NO' } };
   const send = (more: object) => toRemoteFailure(new InvalidRequestError(thrown, { code: 'NO', ...more }));
   const more = { at: new Date(5), cents: 7n };
