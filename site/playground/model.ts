@@ -9,7 +9,7 @@ import { CoreCluster } from '../../packages/consensus/test/support/core-cluster.
 import { textOf } from '../../packages/consensus/test/support/core-kit.ts';
 import type { Envelope, TestNode } from '../../packages/consensus/test/support/core-node.ts';
 import { SafetyOracle } from '../../packages/consensus/test/support/safety-oracle.ts';
-import { describeMessage } from '../../packages/testing/src/simulated/network/describe-message.ts';
+import { describeMessage } from '../../tools/simulator/cluster/describe-message.ts';
 
 export interface EntryView {
   readonly index: LogIndex;

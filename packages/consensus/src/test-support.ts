@@ -14,15 +14,6 @@ export {
   type MessagePacket,
   type SendResult,
 } from './adapters/network/memory/mem-router.ts';
-export { decodeHighWaterMark, HIGH_WATER_NAME } from './adapters/storage/wal/high-water-mark.ts';
-export {
-  BATCH_HEADER_BYTES,
-  batchAt,
-  batchesFrom,
-  putEndMarker,
-  readSegmentHeader,
-  SEGMENT_HEADER_BYTES,
-} from './adapters/storage/wal/log-format.ts';
 export { LogView } from './adapters/storage/wal/log-view.ts';
 export { envelopeTo } from './base/ports/network.ts';
 export { encodeBatch, NO_TAG } from './codec/batch.ts';

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { corruptTail } from '../../testing/test/support/disk-damage.ts';
 import { addHost, type ListHosts, leaderOf, startWithGroups } from './support/placement.ts';
 
 /** Longer than the interval at which a host records the end of its shared log. */
@@ -47,7 +48,7 @@ for (const [part, disks, clockErrorMs] of [
     // This raises the terms above the bound that the copy has.
     if (clockErrorMs === 0) {
       hosts.crash(behind);
-      assert.ok(hosts.machine(behind).groupsDisk.corruptTail('flip', '/groups/journal'));
+      assert.ok(corruptTail(hosts.machine(behind).groupsDisk, 'flip', '/groups/journal'));
     } else {
       const revertOther = copyDisks(hosts, behind, disks);
       await hosts.run(groupOn(hosts, intact, 'new').query(null));
@@ -128,7 +129,7 @@ test('the status counts a group as unavailable while lost writes prevent its ele
   const hosts = await startWithGroups(2);
   await hosts.advance(3000);
   hosts.crash(3, false);
-  assert.ok(hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+  assert.ok(corruptTail(hosts.machine(3).groupsDisk, 'flip', '/groups/journal'));
   await hosts.restart(3);
   const status = () => hosts.run(hosts.host(1).status());
   const withAllHosts = await hosts.run(hosts.host(3).status());
@@ -158,7 +159,7 @@ test('groups that wait for a lost host elect a leader once the loss of writes is
   await hosts.advance(3000);
   hosts.crash(2);
   hosts.crash(3, false);
-  assert.ok(hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+  assert.ok(corruptTail(hosts.machine(3).groupsDisk, 'flip', '/groups/journal'));
   await hosts.restart(3);
   await assert.rejects(hosts.run(groupOn(hosts, 1).propose('x')), { retry: 'safe' });
   await hosts.run(hosts.host(3).node.acceptLogLoss());

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
+import { corruptTail } from '../../testing/test/support/disk-damage.ts';
 import type { Kind } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 import {
@@ -92,7 +93,7 @@ for (const hasLostWrites of [false, true]) {
   test(`a host that has ${hasLostWrites ? 'lost' : 'missed'} writes is ready only when it has them`, async () => {
     const hosts = await startWithGroups(3);
     await writeWithoutHost3(hosts);
-    assert.ok(!hasLostWrites || hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+    assert.ok(!hasLostWrites || corruptTail(hosts.machine(3).groupsDisk, 'flip', '/groups/journal'));
     const { id } = recordOf(hosts, '2');
     const lastIndex = hosts.host(1).parts.log.summary(id)?.lastLogId.index;
     const { log } = (await hosts.restart(3)).parts;
@@ -107,7 +108,7 @@ test('a host that has lost writes does not wait for their repair while another o
   await writeWithoutHost3(hosts);
   hosts.crash(5, false);
   await hosts.until(() => catalogueOf(hosts).hosts.get(5)?.isDown === true, 'host 5 to be recorded as down');
-  assert.ok(hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+  assert.ok(corruptTail(hosts.machine(3).groupsDisk, 'flip', '/groups/journal'));
   await hosts.restart(3);
   await whenReady(hosts, [3]);
   assertReported(hosts, 3);

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { CorruptionError, type NodeId } from 'zlayer-consensus';
+import { corruptTail } from '../../testing/test/support/disk-damage.ts';
 import type { GroupRecord } from '../src/catalogue/catalogue-state.ts';
 import { list } from './support/kinds.ts';
 import { assertIntact, catalogueOf, type ListHosts, recordOf, settle, startWithGroups } from './support/placement.ts';
@@ -37,7 +38,7 @@ async function write(hosts: ListHosts, key: string, item: string): Promise<void>
 
 async function restartWithTornJournal(hosts: ListHosts, id: NodeId): Promise<void> {
   hosts.crash(id);
-  assert.ok(hosts.machine(id).groupsDisk.corruptTail('flip', '/groups/journal'));
+  assert.ok(corruptTail(hosts.machine(id).groupsDisk, 'flip', '/groups/journal'));
   await hosts.restart(id);
   assert.ok(hosts.host(id).parts.log.mayHaveLostWrites);
 }

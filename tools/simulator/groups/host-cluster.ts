@@ -8,9 +8,9 @@ import { FRAME, REPLICA_MESSAGES } from '../../../packages/groups/src/replicas/s
 import type { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { DiskConditions } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';
-import { describeMessage } from '../../../packages/testing/src/simulated/network/describe-message.ts';
 import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import { describeMessage } from '../cluster/describe-message.ts';
 import type { Targets } from '../schedule/targets.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
 import { Tally } from '../tally.ts';

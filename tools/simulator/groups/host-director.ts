@@ -5,7 +5,8 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
 import type { Replica } from '../../../packages/groups/src/replicas/replica.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { messageOf, NON_MEMBER } from '../../../packages/testing/src/simulated/network/non-member.ts';
+import { corruptTail, flipBit } from '../../../packages/testing/test/support/disk-damage.ts';
+import { messageOf, NON_MEMBER } from '../cluster/non-member.ts';
 import { FAULT_KINDS, type FaultAction, type FaultItem, type FaultKind, type Target } from '../schedule/fault-item.ts';
 import { startLinkFault } from '../schedule/link-faults.ts';
 import { findTarget, findTargets } from '../schedule/targets.ts';
@@ -279,7 +280,7 @@ export class HostDirector {
       this.#hasDestroyed = true;
       cluster.corruptId = id;
       cluster.crash(id, action.downMs);
-      cluster.hosts.machine(id).groupsDisk.corruptTail(action.fault, '/groups/journal');
+      corruptTail(cluster.hosts.machine(id).groupsDisk, action.fault, '/groups/journal');
     } else if (['disk-loss', 'replace', 'bit-flip'].includes(action.type) && mayDestroy && this.#areLogsIntact()) {
       this.#hasDestroyed = true;
       cluster.lostId = id;
@@ -290,7 +291,7 @@ export class HostDirector {
         cluster.corruptId = id;
         cluster.onCorruptHost = () => operator.replace(id);
         cluster.crash(id, action.downMs);
-        cluster.hosts.machine(id).groupsDisk.flipBit();
+        flipBit(cluster.hosts.machine(id).groupsDisk);
       } else {
         operator.replace(id);
       }

@@ -1,7 +1,7 @@
 /** Draws a fault schedule from a seed. The seed selects the kinds of faults, and the frequency and severity of each. */
 
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { CLAIMS } from '../../../packages/testing/src/simulated/network/non-member.ts';
+import { CLAIMS } from '../cluster/non-member.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
 import {
   DESTRUCTIVE_KINDS,

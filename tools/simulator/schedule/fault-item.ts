@@ -1,9 +1,10 @@
 /** The format of a fault schedule. It is plain data, so that it can be stored, edited and shrunk. */
+
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { FailingOperation } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';
-import type { TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import type { LinkCondition } from '../../../packages/testing/src/simulated/network/link.ts';
-import type { Claim } from '../../../packages/testing/src/simulated/network/non-member.ts';
+import type { TailFault } from '../../../packages/testing/test/support/disk-damage.ts';
+import type { Claim } from '../cluster/non-member.ts';
 
 /**
  * Selects a node by ID, or the current leader, a running node other than the leader, or any running node. The choice

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { append } from '../../../packages/testing/src/conformance/network/fixture.ts';
-import { NON_MEMBER } from '../../../packages/testing/src/simulated/network/non-member.ts';
 import { wouldLead } from '../cluster/hostile-peer.ts';
+import { NON_MEMBER } from '../cluster/non-member.ts';
 import { runSeed } from '../run/run-seed.ts';
 import type { FaultItem, HostileAct } from '../schedule/fault-item.ts';
 

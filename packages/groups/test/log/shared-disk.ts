@@ -3,10 +3,10 @@
 import type { Clock, Timers } from '../../../consensus/src/base/ports/clock.ts';
 import type { LogStore, LogStoreState } from '../../../consensus/src/base/ports/log-store.ts';
 import type { SnapshotStore } from '../../../consensus/src/base/ports/snapshot-store.ts';
-import { FaultSwitch } from '../../../testing/src/conformance/fault-switch.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import type { DiskOperation } from '../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../testing/src/simulated/disk/mem-file-system.ts';
+import { FaultSwitch } from '../../../testing/test/support/fault-switch.ts';
 import { type GroupId, type InitialGroup, openSharedLog, type SharedLog } from '../../src/log/shared-log.ts';
 
 export const OWNER = { nodeId: 7, clusterName: 'test' } as const;

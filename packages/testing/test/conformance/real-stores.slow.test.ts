@@ -12,7 +12,6 @@ import { skippedCases } from '../../../../test/support/skipped-cases.ts';
 import { SimulatedFixture } from '../../../consensus/test/adapters/storage/snapshots/simulated-fixture.ts';
 import { diskFixture, MemoryFixture } from '../../../consensus/test/adapters/storage/wal/conformance-fixtures.ts';
 import { LMDB_SUITE_OPTIONS } from '../../../lmdb/test/state/conformance-fixture.ts';
-import { FaultSwitch } from '../../src/conformance/fault-switch.ts';
 import {
   type CapabilityOptions,
   type ConformanceSuite,
@@ -24,6 +23,7 @@ import {
   stateMachineSuite,
 } from '../../src/conformance/index.ts';
 import { StateDisk } from '../../src/simulated/disk/sim-disk.ts';
+import { FaultSwitch } from '../support/fault-switch.ts';
 
 const CAPABILITIES: readonly FixtureCapability[] = ['lock', 'crash', 'crash-points', 'faults', 'corruption'];
 

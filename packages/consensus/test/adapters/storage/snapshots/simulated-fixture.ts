@@ -1,13 +1,13 @@
 /** A conformance fixture on a simulated disk that can crash, fail and corrupt data. */
 
 import assert from 'node:assert/strict';
-import { FaultSwitch } from '../../../../../testing/src/conformance/fault-switch.ts';
 import type { FixtureFault } from '../../../../../testing/src/conformance/fixture.ts';
 import type {
   SnapshotStoreCorruption,
   SnapshotStoreFixture,
 } from '../../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../../testing/src/simulated/disk/mem-file-system.ts';
+import { FaultSwitch } from '../../../../../testing/test/support/fault-switch.ts';
 import { FileSnapshotStore, type FileSnapshotStoreOptions } from '../../../../src/adapters/storage/index.ts';
 import type { SnapshotStore } from '../../../../src/base/ports/snapshot-store.ts';
 import { SeededRandom } from '../../../support/fake-ports.ts';

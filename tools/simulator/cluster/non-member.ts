@@ -3,7 +3,7 @@
 import type { NodeId, Term } from 'zlayer-consensus';
 import type { Message } from 'zlayer-consensus/ports';
 import { logId } from 'zlayer-consensus/ports';
-import type { VirtualNetwork } from './virtual-network.ts';
+import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 
 /** The ID of the non-member. No run has this many nodes. */
 export const NON_MEMBER: NodeId = 4000;

@@ -1,6 +1,12 @@
 /** Implements the fault injection methods of a fixture for a simulated disk. */
-import { type DiskFault, type DiskFaults, type DiskOperation, systemError } from '../simulated/disk/disk-faults.ts';
-import type { Fixture, FixtureFault } from './fixture.ts';
+
+import type { Fixture, FixtureFault } from '../../src/conformance/fixture.ts';
+import {
+  type DiskFault,
+  type DiskFaults,
+  type DiskOperation,
+  systemError,
+} from '../../src/simulated/disk/disk-faults.ts';
 
 type OperationType = DiskOperation['type'];
 
