@@ -6,9 +6,9 @@
 import type { MemoryStateOptions } from 'zlayer-consensus';
 import type { Clock, Timers } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { ApplyGuard } from 'zlayer-consensus/toolkit';
 import { differenceOf } from '../difference.ts';
 import type { AppliedRequests } from './applied-requests.ts';
+import { ApplyGuard } from './apply-guard.ts';
 import { replay } from './replay.ts';
 
 const ignore = (): void => undefined;

@@ -5,18 +5,18 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import { findUnsavable } from '../adapters/storage/memory/unsavable.ts';
+import type { ApplyContext } from 'zlayer-consensus/storage/memory';
 import {
+  atPlaceOf,
   awaitNextMillisecond,
   DATE_SHIFT_MS,
+  findUnsavable,
   type GlobalUse,
   isOwnCall,
   watchGlobals,
   watchRehearsal,
-} from '../adapters/system/watch-globals.ts';
-import { atPlaceOf } from '../base/error-text.ts';
-import type { ApplyContext } from '../base/ports/apply-function.ts';
-import { copyOfData } from '../data/copy-data.ts';
+} from 'zlayer-consensus/test-support';
+import { copyOfData } from 'zlayer-consensus/toolkit';
 
 /** The receivers of a guard's findings. */
 export interface ApplyGuardOptions {
