@@ -208,7 +208,9 @@ function numberInSession(request: Uint8Array): string | null {
 function idempotencyOf(request: Uint8Array): { readonly key?: string; readonly retentionMs?: number } {
   const decoded = tryDecode(requestIn(request));
   const { idempotency } = Object(decoded);
-  return Object(idempotency);
+  const { key, retentionMs } = Object(idempotency);
+  // The request of a plain `apply` may have a field with this name, and with any content.
+  return typeof key === 'string' && typeof retentionMs === 'number' ? { key, retentionMs } : {};
 }
 
 /**

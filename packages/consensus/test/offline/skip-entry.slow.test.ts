@@ -199,6 +199,21 @@ describe('the skip of a typed command', () => {
   });
 });
 
+test("keeps later requests of a plain apply, whose field `idempotency` is the application's own", async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const directory = workspace.directory(1);
+  const { node } = await workspace.single(1);
+  const own = { idempotency: { key: 'order', retentionMs: '0' } };
+  await node.propose({ key: 'wrong', value: 1, ...own });
+  const skipEntry = node.metrics().lastApplied.index;
+  await node.propose({ key: 'after', value: 1, ...own });
+  await node.shutdown();
+  // This removes the evidence that the request was applied.
+  await rm(join(directory, 'snapshots'), { recursive: true });
+  await recoverQuorum({ directory, nodeId: 1, skipEntry });
+  assert.deepEqual([...(await workspace.start(1)).state().keys()], ['k', 'after']);
+});
+
 test('refuses the registration of a session, and discards the retries of a request in it', async (t) => {
   const workspace = await Workspace.prepare(t);
   const directory = workspace.directory(1);

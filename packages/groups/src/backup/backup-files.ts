@@ -172,7 +172,9 @@ async function checkManifest(file: OpenFile, path: string): Promise<number> {
   const lastLineStart = tail.subarray(0, -1).lastIndexOf(NEWLINE) + 1;
   // `Object` turns `null` into `{}`, so a last line that is missing or not JSON fails the checks below.
   const { version, checksum } = Object(parseLine(tail.subarray(lastLineStart)));
-  rejectNewerFormat(path, version, FORMAT_VERSION);
+  if (typeof version === 'number') {
+    rejectNewerFormat(path, version, FORMAT_VERSION);
+  }
   if (version !== 1 && version !== FORMAT_VERSION) {
     throw corrupt();
   }
