@@ -209,7 +209,7 @@ function hasLibraryRows(root: unknown): boolean {
   }
   return [...root.tables.values()].some((rows) => {
     const [first] = rows.values();
-    return typeof Object(first).$packed === 'string';
+    return typeof Object(first)['$packed'] === 'string';
   });
 }
 
