@@ -77,6 +77,6 @@ export function parseList(value: string): string[] {
   try {
     return splitList('It', parseText(value.trim()));
   } catch (error) {
-    throw new InvalidArgumentError(Object(error).message);
+    throw new InvalidArgumentError(String(Object(error).message));
   }
 }

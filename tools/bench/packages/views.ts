@@ -113,8 +113,8 @@ async function open({ name, initialState, run }: Case, hasViews: boolean): Promi
     clusterVersion: PROTOCOL_MAX,
     next: () => queue.pop() ?? null,
     respond(response) {
-      if (Object(response).error !== undefined) {
-        throw Object(response).error;
+      if (Object(response)['error'] !== undefined) {
+        throw Object(response)['error'];
       }
     },
     changedRecords: () => [],

@@ -64,7 +64,7 @@ async function start(setup: NodeSetup): Promise<NodeCommands['start']['result']>
 
 async function listenAt(server: Server, host: string, port: number): Promise<number> {
   await once(server.listen(port, host), 'listening');
-  return Object(server.address()).port;
+  return Number(Object(server.address())['port']);
 }
 
 async function perform(request: OperationRequest): Promise<OperationResponse> {

@@ -16,18 +16,20 @@ const inMemory = fuzzedApp(
 );
 const onDisk = fuzzedApp(appBuilder<StateTransaction, StateReadTransaction>(), {
   put: (state, name, value) => state.table('values').put(name, value),
-  get: (view, name) => Object(view).table('values').get(name),
+  // Safe: this is the view of the application's queries.
+  get: (view, name) => (view as StateReadTransaction).table('values').get(name),
 });
 
 const authorize: Authorize = (_identity, { argument }) =>
-  Object(argument).command !== 'protect' && Object(argument).query !== 'reveal';
+  Object(argument)['command'] !== 'protect' && Object(argument)['query'] !== 'reveal';
 
 export const target: FuzzTarget = requestTarget<(directory: string) => NodeApp<unknown, unknown>>({
   sources: ['consensus/src/app'],
   variants: [() => inMemory, (directory) => lmdbApp(onDisk, { directory })],
   async start(options, appIn) {
     const node = await startNode({ ...options, authorize, app: appIn(join(options.directory, 'state')) });
-    const { timers }: OperatorApi = Object(node);
+    // Safe: the node of every application has this API.
+    const { timers } = node as typeof node & OperatorApi;
     const client = new ConsensusClient({ endpoints: [options.address], authToken: TOKENS.confined, timeoutMs: 30_000 });
     const readProtected = () => Promise.all([node.query({ query: 'reveal' }), timers.get(PROTECTED)]);
     return {

@@ -59,7 +59,7 @@ export const target: FuzzTarget = requestTarget({
       async send(call) {
         const { outcome, value } = await store.check(() => send(client, call), isConfined);
         // A store in memory cannot roll back, so `apply` must never throw.
-        assert.notEqual(Object(value).code, 'APPLY_FAILED', Object(value).message);
+        assert.notEqual(Object(value).code, 'APPLY_FAILED', String(Object(value).message));
         return outcome;
       },
       read: async () => store.read(),
@@ -82,7 +82,8 @@ async function send(client: ConsensusClient<unknown, unknown>, { method, request
     if (method === 'propose' || method === 'query') {
       return client[method](request);
     }
-    const isPoll = ['watch', 'when-first'].includes(Object(request).type);
+    const { type } = Object(request);
+    const isPoll = type === 'watch' || type === 'when-first';
     return client.call(request, isPoll ? { timeoutMs: POLL_TIMEOUT_MS } : {});
   });
   return isRejection(reply.value) ? { ...reply, outcome: 'rejected' } : reply;
@@ -90,7 +91,7 @@ async function send(client: ConsensusClient<unknown, unknown>, { method, request
 
 function isRejection(response: unknown): boolean {
   const { type, responses } = Object(response);
-  return type === 'batch' ? responses.every(isRejection) : type === 'rejected';
+  return type === 'batch' ? Array.isArray(responses) && responses.every(isRejection) : type === 'rejected';
 }
 
 function validCall(random: SeededRandom, newestRevision: number): Call {

@@ -49,7 +49,7 @@ export const target: FuzzTarget = requestTarget({
           for (const [method, request] of CONFINEMENT) {
             assert.ok('header' in (await client.call(method, request)), method);
           }
-          headers['authorization'] = Object(await client.call('Auth.Authenticate', USER)).token;
+          headers['authorization'] = String(Object(await client.call('Auth.Authenticate', USER))['token']);
         }
       },
       validCall(random) {

@@ -11,7 +11,8 @@ export interface Values<State> {
 
 export const IN_MEMORY: Values<Map<string, unknown>> = {
   put: (state, name, value) => void state.set(name, value),
-  get: (view, name) => Object(view).get(name),
+  // Safe: the view of a state in memory is that state.
+  get: (view, name) => (view as ReadonlyMap<string, unknown>).get(name),
 };
 
 /** The name of a value and of a timer. Only `protect` and `overwrite` change them, and only `reveal` reads them. */
@@ -35,11 +36,12 @@ export function fuzzedApp<State, View>(
   const storeAs = (name: string) =>
     command({
       run: (state, input: unknown) => values.put(state, name, input),
-      nextTime: (input) => Object(input).nextMs,
+      // The cast is wrong on purpose: the library must handle any result.
+      nextTime: (input) => Object(input)['nextMs'] as number,
     });
   const [record, overwrite] = [storeAs('background'), storeAs(PROTECTED)];
   const echo = effect({
-    run: (input: unknown) => (Object(input).fails ? Promise.reject(input) : input),
+    run: (input: unknown) => (Object(input)['fails'] ? Promise.reject(input) : input),
     onResult: record,
     onDead: record,
     maxAttempts: 2,

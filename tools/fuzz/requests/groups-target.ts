@@ -62,13 +62,14 @@ export const target: FuzzTarget = requestTarget({
         const { kind, key, value } = Object(request);
         const reply = await replyOf(() => {
           if (method === 'propose' || method === 'query') {
-            return groups.group(kind, key)[method](value, LIMIT);
+            // The casts are wrong on purpose: the client must handle any name.
+            return groups.group(kind as 'cell', key as string)[method](value, LIMIT);
           }
           return method === 'call' ? client.call(request, LIMIT) : client.propose(request, LIMIT);
         });
         if (credential === 'confined') {
           assertNoSecret(reply);
-        } else if (Object(request).operation === 'begin-pause') {
+        } else if (Object(request)['operation'] === 'begin-pause') {
           await admin.call({ operation: 'end-pause', owner: null, hasFailed: false });
         }
         assert.deepEqual(await readForeign(), before, 'a confined client has changed foreign data');

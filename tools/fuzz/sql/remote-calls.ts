@@ -141,7 +141,10 @@ function encode(value: SqlValue): WireValue {
       return { type: 'text', value };
     case 'number':
       // `JSON.stringify` drops the sign of zero. TypeScript does not know `rawJSON` yet.
-      return { type: 'float', value: Object.is(value, -0) ? Object(JSON).rawJSON('-0.0') : value };
+      return {
+        type: 'float',
+        value: Object.is(value, -0) ? (JSON as JSON & { rawJSON(text: string): number }).rawJSON('-0.0') : value,
+      };
     default:
       return { type: 'blob', base64: Buffer.from(value).toString('base64') };
   }

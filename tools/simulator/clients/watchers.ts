@@ -172,7 +172,7 @@ export class Watchers {
         const code = ConsensusError.is(error) ? error.code : null;
         this.situations.count('watch failed before its first result', watcher.digest === null);
         if (code === null || (watcher.digest !== null && code !== 'FATAL')) {
-          cluster.fail({ message: `the watch on ${watcher.id} failed: ${Object(error).stack}`, isInvariant: false });
+          cluster.fail({ message: `the watch on ${watcher.id} failed: ${Object(error)['stack']}`, isInvariant: false });
         }
       }
       await sleep(watcher.process, timeUnitMs(cluster.settings) / 2);

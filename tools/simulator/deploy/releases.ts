@@ -103,7 +103,8 @@ function migrationsOf({ maxVersion, hasFaultyMigration }: Release): Migrations<L
 
 async function feeOf(response: Promise<unknown>): Promise<number | null> {
   try {
-    return Object(await response).fee;
+    // Safe: every release responds with the fee.
+    return Object(await response)['fee'] as number;
   } catch (error) {
     if (Object(error).code === 'APPLY_FAILED') {
       return null;

@@ -108,7 +108,7 @@ export class GroupWatchers {
             await sleep(watcher.caller.process, cluster.unitMs);
           }
         } else if (code === null || (watcher.text !== null && code !== 'FATAL')) {
-          onCrash(`the watch of ${watcher.key} on n${watcher.caller.id} failed: ${Object(error).stack}`);
+          onCrash(`the watch of ${watcher.key} on n${watcher.caller.id} failed: ${Object(error)['stack']}`);
         }
       }
       await sleep(watcher.caller.process, cluster.unitMs / 2);

@@ -321,7 +321,7 @@ export class HostCluster implements Targets {
       this.disksOf(id).every(({ failures }) => failures === 0)
     ) {
       const { cause = error } = Object(error);
-      this.#deps.onCrash(`host ${id}: ${String(error)}\n${Object(cause).stack}`);
+      this.#deps.onCrash(`host ${id}: ${String(error)}\n${Object(cause)['stack']}`);
     }
   }
 }

@@ -99,7 +99,7 @@ export class HostOperator {
     } catch (error) {
       trace.line(leader.id, `OPERATOR failed to ${step.text}: ${String(error)}`);
       if (!ConsensusError.is(error)) {
-        onCrash(`failed to ${step.text}: ${Object(error).stack}`);
+        onCrash(`failed to ${step.text}: ${Object(error)['stack']}`);
       }
     }
     if (this.#caller === leader) {

@@ -264,7 +264,7 @@ class RevertRun {
       }
       return items;
     } catch (error) {
-      this.#counts[Object(error).retry === 'unsafe' ? 'unknown' : 'failed'] += 1;
+      this.#counts[Object(error)['retry'] === 'unsafe' ? 'unknown' : 'failed'] += 1;
       return this.#onError(`${type} of ${key} on host ${id}`, error);
     }
   }

@@ -70,7 +70,7 @@ export function httpStatus(outcome: unknown): HttpStatus {
   if (isData && typeof ok === 'boolean' && code === undefined) {
     return ok ? 200 : httpStatus(error);
   }
-  const stated = [status, statusCode].find((value) => Number.isInteger(value) && value >= 400 && value <= 599);
+  const stated = [status, statusCode].find(isErrorStatus);
   if (stated !== undefined) {
     return stated;
   }
@@ -79,6 +79,15 @@ export function httpStatus(outcome: unknown): HttpStatus {
   }
   const wrapped = wrappedBy(outcome);
   return wrapped === null ? 500 : statusOf(wrapped);
+}
+
+/** Also accepts a status that has no standard name, such as 499, because the application has chosen it. */
+function isErrorStatus(value: unknown): value is HttpStatus {
+  return typeof value === 'number' && Number.isInteger(value) && value >= 400 && value <= 599;
+}
+
+function isErrorCode(code: unknown): code is keyof typeof ERROR_CODES {
+  return typeof code === 'string' && Object.hasOwn(ERROR_CODES, code);
 }
 
 type Failure = Pick<ConsensusError, 'code' | 'retry'> & { readonly status?: HttpStatus };
@@ -100,6 +109,6 @@ function wrappedBy(error: Error): Failure | null {
   }
   // Prisma keeps only the code and the message of the original error. Check the name too, because a code such as
   // `TIMEOUT` may mean something else in another library's error.
-  const isFromPrisma = name === 'PrismaClientKnownRequestError' && Object.hasOwn(ERROR_CODES, code);
-  return isFromPrisma ? { code, retry: Reflect.get(ERROR_CODES, code) } : null;
+  const isFromPrisma = name === 'PrismaClientKnownRequestError' && isErrorCode(code);
+  return isFromPrisma ? { code, retry: ERROR_CODES[code] } : null;
 }

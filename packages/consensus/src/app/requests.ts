@@ -19,6 +19,12 @@ export interface CommandRequest extends RollbackChoice {
   readonly idempotency?: Idempotency;
 }
 
+/** False for a system request, which may also name a command. */
+export function isCommandRequest(request: unknown): request is CommandRequest {
+  const fields = Object(request);
+  return typeof fields['command'] === 'string' && !('system' in fields);
+}
+
 /** The limits of the proposing node. A request carries them, so that all nodes retain the same keys. */
 export interface KeyLimits {
   readonly retentionMs: number;

@@ -26,7 +26,7 @@ export type SchemaResult<Input> =
 
 export const SCHEMA: Rule<Schema<unknown, unknown>> = rule(
   'a Standard Schema, such as one of zod, valibot or ArkType',
-  (value) => typeof Object(value)['~standard']?.validate === 'function',
+  (value) => typeof Object(Object(value)['~standard'])['validate'] === 'function',
 );
 
 /** An error reports at most this many issues. */
@@ -63,7 +63,7 @@ interface ZodSchema {
 }
 
 function isZod(schema: Schema<unknown, unknown>): schema is Schema<unknown, unknown> & ZodSchema {
-  return Object(schema['~standard']).vendor === 'zod' && 'safeParseAsync' in schema;
+  return Object(schema['~standard'])['vendor'] === 'zod' && 'safeParseAsync' in schema;
 }
 
 /**

@@ -21,7 +21,8 @@ export function messageWithCauses(error: unknown): string {
       }
       // Also look into `errors`: a connection to a host name with several addresses fails with an `AggregateError` that
       // has no message.
-      cause = cause.cause ?? Object(cause).errors?.[0];
+      const { errors } = Object(cause);
+      cause = cause.cause ?? Object(errors)[0];
       const message = isError(cause) || typeof cause === 'string' ? thrownOf(cause).message : '';
       if (!text.includes(message)) {
         text = text === '' ? message : `${text}: ${message}`;

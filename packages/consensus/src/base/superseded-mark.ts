@@ -14,17 +14,20 @@ export function isMarkedSuperseded({ metadata }: Pick<BasicNode, 'metadata'>): b
 
 /** Returns a member's metadata for a cluster that takes over its data, and has not been superseded. */
 export function withoutMark(metadata: JsonValue | null): JsonValue | null {
-  if (!isMarkedSuperseded({ metadata })) {
+  if (!isRecord(metadata) || !isMarkedSuperseded({ metadata })) {
     return metadata;
   }
-  const { [MARK]: _mark, ...rest } = Object(metadata);
+  const { [MARK]: _mark, ...rest } = metadata;
   if (WRAPPED in rest) {
-    return rest[WRAPPED];
+    return rest[WRAPPED] ?? null;
   }
   return Object.keys(rest).length > 0 ? rest : null;
 }
 
 export function withMark(metadata: JsonValue | null): JsonValue {
-  const isRecord = typeof metadata === 'object' && !Array.isArray(metadata);
-  return { ...(isRecord ? metadata : { [WRAPPED]: metadata }), [MARK]: true };
+  return { ...(metadata === null || isRecord(metadata) ? metadata : { [WRAPPED]: metadata }), [MARK]: true };
+}
+
+function isRecord(value: JsonValue): value is Readonly<Record<string, JsonValue>> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

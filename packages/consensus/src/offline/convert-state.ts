@@ -149,7 +149,7 @@ async function decode({ path, snapshot }: FinalSnapshot, options: OfflineOptions
     parts.push(part);
   }
   const header = parts.shift();
-  return { meta: snapshot.meta, records, isCustom: Object(header).kind === 'custom', parts };
+  return { meta: snapshot.meta, records, isCustom: Object(header)['kind'] === 'custom', parts };
 }
 
 async function* withProgress(

@@ -140,7 +140,7 @@ async function decodeState(chunks: AsyncIterable<Uint8Array>): Promise<unknown> 
   for await (const part of decodeSnapshot(chunks, new Slices(systemClock, systemTimers))) {
     const isHeader = parts.length === 0;
     parts.push(part);
-    if (isHeader && Object(part).kind === 'custom') {
+    if (isHeader && Object(part)['kind'] === 'custom') {
       throw customFormatError("the format of the application's `snapshot` function");
     }
   }

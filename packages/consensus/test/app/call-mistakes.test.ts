@@ -78,7 +78,7 @@ test('a rejection travels in the form that release 0.11.0 accepts and relays, or
     ['INVALID_REQUEST', ['thrown'], ['name', 'message', 'fields']],
   );
   const received = fromRemoteFailure(failure, { peerAddr: 'the node' });
-  assert.deepEqual([Object(received).rejection, Object(received).thrown], [{ code: 'NO', ...more }, thrown]);
+  assert.deepEqual([Object(received)['rejection'], Object(received)['thrown']], [{ code: 'NO', ...more }, thrown]);
   assert.equal(send({ retry: () => undefined }).code, 'SERIALIZATION');
   assert.equal(send({ text: 'x'.repeat(65_536) }).code, 'PAYLOAD_TOO_LARGE');
 });

@@ -136,7 +136,7 @@ describe('commands and queries', () => {
   });
 
   test('preserve shared references in their input, with and without options', async () => {
-    const same = command({ run: (_balances, [a, b]: readonly object[]) => a === b && Object(a).size === 1 });
+    const same = command({ run: (_balances, [a, b]: readonly object[]) => a === b && Object(a)['size'] === 1 });
     const cluster = await startTestCluster({ app: define({ commands: { same } }), nodes: 1 });
     const shared = { size: 1 };
     for (const options of [undefined, { timeoutMs: 1000 }]) {
@@ -285,8 +285,9 @@ describe('an idempotency key', () => {
       }
       return data;
     };
-    const cycle = (name: string): object => Object.assign(Object.create(null), { name }, { all: new Set() });
-    const [loop, sameLoop, otherLoop] = ['a', 'a', 'b'].map(cycle).map((each) => Object(each).all.add(each));
+    const cycle = (name: string): { all: Set<unknown> } =>
+      Object.assign(Object.create(null), { name }, { all: new Set() });
+    const [loop, sameLoop, otherLoop] = ['a', 'a', 'b'].map(cycle).map((each) => each.all.add(each));
     const shared = { a: 1 };
     const inputs: readonly (readonly [first: unknown, same: unknown, other: unknown])[] = [
       [
@@ -315,7 +316,7 @@ describe('an idempotency key', () => {
     ];
     const input = z
       .unknown()
-      .transform((given) => (given instanceof FormData ? Object(given.get('a')).size : `${given}`));
+      .transform((given) => (given instanceof FormData ? Object(given.get('a'))['size'] : `${given}`));
     const count = command({ input, run: (calls) => calls.set(`${calls.size}`, 1).size });
     const cluster = await startTestCluster({ app: define({ commands: { count } }), nodes: 1 });
     for (const [position, [first, same, other]] of inputs.entries()) {

@@ -42,7 +42,8 @@ describe('a migration', () => {
   test('is checked when it is defined', () => {
     const versions = { min: 1, max: 2 };
     for (const migrations of [{ 1: note }, { 3: note }, { two: note }, [note], new Map([[2, note]])]) {
-      assert.throws(() => define({ commands: {}, versions, migrations: Object(migrations) }), TypeError);
+      // The cast is wrong on purpose.
+      assert.throws(() => define({ commands: {}, versions, migrations: migrations as never }), TypeError);
     }
     // @ts-expect-error: a migration must be synchronous
     assert.throws(() => define({ commands: {}, versions, migrations: { 2: async () => undefined } }), /neither async/);

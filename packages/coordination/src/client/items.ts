@@ -53,7 +53,7 @@ export function withBytes(part: unknown, depth = 0): unknown {
     return part;
   }
   const converted = Object.entries(part).map(([name, value]) => {
-    const isValueOperand = name === 'operand' && Object(part).field === 'value';
+    const isValueOperand = name === 'operand' && Object(part)['field'] === 'value';
     const isBytesField = ['key', 'end', 'value'].includes(name) || isValueOperand;
     if (isBytesField && (typeof value === 'string' || types.isUint8Array(value))) {
       return [name, Buffer.from(value)];

@@ -11,6 +11,7 @@ import {
   thrownOf,
 } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../catalogue/names.ts';
+import { isGroupName } from '../catalogue/names.ts';
 import type { ReplacedGroup } from '../upkeep/diverged-groups.ts';
 import type { BatchDeps } from './batch.ts';
 
@@ -39,11 +40,10 @@ export interface ReplaceStateReport {
 }
 
 const isHostId = (value: unknown): boolean => Number.isSafeInteger(value) && Number(value) > 0;
-const isName = ({ kind, key }: Partial<GroupName>): boolean => typeof kind === 'string' && typeof key === 'string';
 
 const OPTIONS = {
   ...CALL_OPTIONS,
-  group: required(rule("{ kind, key } or 'all'", (value) => value === 'all' || isName(Object(value)))),
+  group: required(rule("{ kind, key } or 'all'", (value) => value === 'all' || isGroupName(value))),
   from: rule('a host ID', isHostId),
   to: rule('an array of host IDs', (value) => Array.isArray(value) && value.every(isHostId)),
 };

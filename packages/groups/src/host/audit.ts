@@ -41,7 +41,8 @@ interface AuditedOperation {
  * @param argument The argument of the call. Its `operation` is valid, but its other fields have not been validated.
  */
 export function auditedOperationOf(argument: unknown): AuditedOperation | null {
-  const fields: Record<string, unknown> & { readonly operation: keyof Operations } = Object(argument);
+  // Safe: `operationOf` has accepted the argument.
+  const fields = argument as Readonly<Record<string, unknown>> & { readonly operation: keyof Operations };
   const { operation, snapshotId, offset } = fields;
   const isPoll = operation === 'drain-progress' || operation === 'list-upgrades';
   // The first read of a download has no `snapshotId` yet.

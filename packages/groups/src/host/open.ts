@@ -51,5 +51,5 @@ export async function openGroup(
 }
 
 function isOpenable(kind: Kind | undefined): kind is OpenableKind<unknown> {
-  return typeof Object(kind).open === 'function';
+  return typeof Object(kind)['open'] === 'function';
 }

@@ -5,7 +5,7 @@
  */
 
 import type { BasicNode, ConsensusNode, LogIndex, NodeId } from 'zlayer-consensus';
-import { BusyError, NotLeaderError } from 'zlayer-consensus';
+import { BusyError, type JsonValue, NotLeaderError } from 'zlayer-consensus';
 import type { ReplicaHandle } from 'zlayer-consensus/extension';
 import type { AppliedState, Identity, Message, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
 import type { AppInstance } from 'zlayer-consensus/toolkit';
@@ -28,6 +28,13 @@ const RATE_WINDOW_MS = 10_000;
  */
 export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
   return { addr: `host-${host}`, instanceId: String(generation), metadata: null };
+}
+
+/** Adds fields to the metadata of a group's member. */
+export function withMetadata(node: BasicNode, fields: Readonly<Record<string, JsonValue>>): BasicNode {
+  // Safe: only `memberOf` and this function write that metadata.
+  const metadata = node.metadata as Readonly<Record<string, JsonValue>> | null;
+  return { ...node, metadata: { ...metadata, ...fields } };
 }
 
 /** A view of the whole state, in a format that the state machine's `restore` accepts. */
@@ -157,7 +164,7 @@ export class Replica implements ReplicaId {
   /** True if the log contains the entry that closes the group for its deletion (see `seal`), committed or not. */
   get isSealed(): boolean {
     for (const { metadata } of this.handle.status.membership.membership.nodes.values()) {
-      if (metadata !== null && Object(metadata).isSealed === true) {
+      if (metadata !== null && Object(metadata)['isSealed'] === true) {
         return true;
       }
     }
@@ -282,10 +289,7 @@ export class Replica implements ReplicaId {
     // The read waits until the leader has committed an entry of its term, which a membership change requires.
     await this.node.ensureLinearizable(deadline.rest);
     const { nodes } = handle.status.membership.membership;
-    const sealed = [...nodes].map(([id, node]): [NodeId, BasicNode] => [
-      id,
-      { ...node, metadata: { ...Object(node.metadata), isSealed: true } },
-    ]);
+    const sealed = [...nodes].map(([id, node]): [NodeId, BasicNode] => [id, withMetadata(node, { isSealed: true })]);
     await handle.changeMembership({ type: 'set-nodes', nodes: new Map(sealed) }, deadline.rest);
   }
 

@@ -205,16 +205,21 @@ function throwIfFinal(error: unknown, signal: AbortSignal | undefined): void {
 
 /** True if the store asks for fewer requests. Amazon S3 does so per prefix, while it serves the others as usual. */
 export function isThrottling(error: unknown): boolean {
-  const { name, $metadata: metadata } = Object(error);
-  return name === 'SlowDown' || metadata?.httpStatusCode === 429;
+  return Object(error).name === 'SlowDown' || httpStatusOf(error) === 429;
+}
+
+/** Returns the status of the response that caused an error of the AWS client, or `NaN`. */
+function httpStatusOf(error: unknown): number {
+  const { $metadata: metadata } = Object(error);
+  return Number(Object(metadata)['httpStatusCode']);
 }
 
 /** True for wrong credentials, or a wrong region or location, which the user should learn at once. */
 function isRefusal(error: unknown): boolean {
-  const { code, name, $metadata: metadata } = Object(error);
+  const { code, name } = Object(error);
   return (
-    ['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(code) ||
-    ['CredentialsProviderError', 'AuthorizationHeaderMalformed'].includes(name) ||
-    [301, 401, 403, 404].includes(metadata?.httpStatusCode)
+    ['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(String(code)) ||
+    ['CredentialsProviderError', 'AuthorizationHeaderMalformed'].includes(String(name)) ||
+    [301, 401, 403, 404].includes(httpStatusOf(error))
   );
 }

@@ -1,11 +1,21 @@
 /** Changes how the AWS client sends the commands of `s3Store`. The client is the application's, so it stays as it is. */
+
 import crypto from 'node:crypto';
 import { Readable } from 'node:stream';
+import { types } from 'node:util';
 
 /** The part of a middleware's arguments that is used here. */
 interface Call {
   readonly input: object;
   readonly request: unknown;
+}
+
+/** The parts of the client's `HttpRequest` that are used here. */
+interface HttpRequest {
+  readonly method: string;
+  readonly headers: Record<string, string>;
+  /** The store passes no stream to the client. */
+  readonly body?: string | Uint8Array;
 }
 
 type Middleware = <A extends Call, R extends { readonly response: unknown }>(
@@ -25,7 +35,8 @@ export function onlyContentMd5(bucket: string): Middleware {
   // Amazon's directory buckets do not support MD5, and neither does Node.js in FIPS mode.
   const hasMd5 = !bucket.endsWith('--x-s3') && crypto.getFips() === 0;
   return (next) => (call) => {
-    const { method, headers, body } = Object(call.request);
+    // Safe: the client has serialized the command before this step.
+    const { method, headers, body = '' } = call.request as HttpRequest;
     const isDownload = method === 'GET';
     if (isDownload || hasMd5) {
       for (const name of Object.keys(headers).filter((each) => CHECKSUM_HEADER.test(each))) {
@@ -59,16 +70,22 @@ export function observeProgress(onProgress: (unansweredBytes: number) => void): 
     }
   }
   return (next) => async (call) => {
-    const request = Object(call.request);
+    // Safe: the client has serialized the command before this step.
+    const request = call.request as HttpRequest;
     const bytes = typeof request.body === 'string' ? Buffer.from(request.body) : request.body;
-    const isLarge = bytes?.byteLength > CHUNK_BYTES;
+    const isLarge = types.isUint8Array(bytes) && bytes.byteLength > CHUNK_BYTES;
     const body = isLarge ? Readable.from(send(bytes), { objectMode: false }) : request.body;
     const result = await next({ ...call, request: { ...request, body } });
     onProgress(0);
     const response = Object(result.response);
-    if (Symbol.asyncIterator in Object(response.body)) {
-      response.body = Readable.from(receive(response.body), { objectMode: false });
+    const { body: received } = response;
+    if (isStream(received)) {
+      Object.assign(response, { body: Readable.from(receive(received), { objectMode: false }) });
     }
     return result;
   };
+}
+
+function isStream(body: unknown): body is AsyncIterable<Uint8Array> {
+  return Symbol.asyncIterator in Object(body);
 }

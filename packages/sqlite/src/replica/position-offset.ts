@@ -23,7 +23,7 @@ const READ = sql`SELECT value FROM zlayer_offset`;
 /** Returns the stored offset, or 0 if the database was not imported. */
 export function readOffset(connection: Connection): number {
   return despiteSchema(connection.database, () =>
-    connection.get(HAS_TABLE) === undefined ? 0 : Number(Object(connection.get(READ)).value),
+    connection.get(HAS_TABLE) === undefined ? 0 : Number(Object(connection.get(READ))['value']),
   );
 }
 

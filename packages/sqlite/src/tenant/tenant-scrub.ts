@@ -75,7 +75,7 @@ function closedStateOf(path: string): SavedPosition | null {
   try {
     return NodeMetadata.readPosition(path);
   } catch (error) {
-    const isSystemError = Object(error).syscall !== undefined;
+    const isSystemError = Object(error)['syscall'] !== undefined;
     throw isSystemError ? error : new CorruptionError(`${path}-node is corrupt`, error);
   }
 }

@@ -10,14 +10,15 @@ import { startHostThread } from '../../src/tenant/host-proxy.ts';
 
 export async function startHostOnChannel<Of extends Kinds>(given: HostOptions<Of>): Promise<Host<Of>> {
   let parts: Host['parts'] | undefined;
-  const proxy = await startHostThread(Object(given), (_program, options, side) => {
+  // Safe: the casts only stand for the steps of `startHost` that split the options and join the result.
+  const proxy = await startHostThread(given as never, (_program, options, side) => {
     const { port1, port2 } = new MessageChannel();
     const handlers = {};
     const application = new ThreadRpc<HostThreadCalls>(port1, { ...side.handlers, ...side.proxy.handlers });
     const consensus = new ThreadRpc<HostProxyCalls & ProxyCalls>(port2, handlers);
     const { signal } = side.proxy;
     signal.addEventListener('abort', () => assert.equal(signal.reason.code, 'STOPPED'));
-    const starting = serveHost(Object(options), {
+    const starting = serveHost(options as never, {
       call: consensus.call,
       register: (more) => Object.assign(handlers, more),
     });
@@ -38,5 +39,5 @@ export async function startHostOnChannel<Of extends Kinds>(given: HostOptions<Of
       },
     };
   });
-  return Object({ ...proxy, parts });
+  return { ...proxy, parts } as never;
 }

@@ -79,7 +79,7 @@ export class ApplyGuard {
   ): (state: State, request: Request, context: Context) => Response {
     this.#guardsPlainData ||= subject.isInMemory;
     return (state, request, context) => {
-      this.#separateRun(Object(request).command);
+      this.#separateRun(Object(request)['command']);
       return this.#check(state, context, subject, () => apply(state, request, context));
     };
   }

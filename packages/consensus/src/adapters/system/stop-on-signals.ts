@@ -52,7 +52,7 @@ export interface StopOnSignalsOptions {
 const RULES: OptionRules<StopOnSignalsOptions> = {
   server: rule(
     'a server of node:http or node:https',
-    (value) => typeof Object(value).closeAllConnections === 'function',
+    (value) => typeof Object(value)['closeAllConnections'] === 'function',
   ),
   delayMs: DURATION,
   requestTimeoutMs: DURATION,

@@ -124,7 +124,7 @@ export async function jsonWebTokens(options: JwtOptions): Promise<Tokens> {
       { field: 'jwt', rule: `must name a signing method and keys that fit it (${String(error)})` },
     ]);
   }
-  const claimsOf = (token: string, wallMs: number): { readonly username?: unknown; readonly revision?: unknown } => {
+  const claimsOf = (token: string, wallMs: number): Readonly<Record<string, unknown>> => {
     try {
       return Object(jwt.verify(token, keys.verifying, { algorithms: [algorithm], clockTimestamp: wallMs / 1000 }));
     } catch {

@@ -159,7 +159,7 @@ export class ShellClient {
       if (error instanceof RequestError) {
         throw error;
       }
-      const { code, message }: { code?: string; message: string } = Object(error).cause ?? error;
+      const { code, message } = Object(Object(error).cause ?? error);
       if (NOT_CONNECTED.has(code)) {
         return null;
       }

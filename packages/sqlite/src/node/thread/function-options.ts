@@ -96,9 +96,9 @@ function repeat(outcome: Outcome | undefined): unknown {
   if (tokens === undefined) {
     return value;
   }
-  const credentials = { ...Object(value) };
+  const credentials: Record<string, unknown> = { ...Object(value) };
   for (const [name, token] of Object.entries(tokens)) {
-    credentials[name] = { ...credentials[name], token: () => repeat(token) };
+    credentials[name] = { ...Object(credentials[name]), token: () => repeat(token) };
   }
   return credentials;
 }

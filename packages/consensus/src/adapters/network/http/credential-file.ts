@@ -25,7 +25,7 @@ export function readCredentialFile(name: string, path: string, bytesMax: number)
   } catch (error) {
     const { code, message } = Object(error);
     const hint = path === path.trim() ? 'it must be a path' : 'its path begins or ends with white space';
-    const isMissing = ['ENOENT', 'ENOTDIR', 'ENAMETOOLONG', 'ERR_INVALID_ARG_VALUE'].includes(code);
+    const isMissing = ['ENOENT', 'ENOTDIR', 'ENAMETOOLONG', 'ERR_INVALID_ARG_VALUE'].includes(String(code));
     const problem = isMissing ? `names no file (${code}): ${hint}` : `cannot be read: ${message}`;
     throw Object.assign(new Error(`${name} ${problem}`), { code });
   } finally {

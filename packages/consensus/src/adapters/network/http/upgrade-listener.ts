@@ -45,8 +45,13 @@ export function hasMountedService(server: SwitchedServer): boolean {
 
 /** The server that received a request. Node.js sets it on every socket that an HTTP server accepts. */
 export function serverOf({ socket }: IncomingMessage): Server | null {
-  const { server }: { readonly server?: Partial<Server> | null } = Object(socket);
-  return typeof server?.on === 'function' && typeof server.listeners === 'function' ? (server as Server) : null;
+  const { server } = Object(socket);
+  return isServer(server) ? server : null;
+}
+
+function isServer(value: unknown): value is Server {
+  const { on, listeners } = Object(value);
+  return typeof on === 'function' && typeof listeners === 'function';
 }
 
 /** Routes one server's upgrades to services before its listeners see them. Without services it has no effect. */
