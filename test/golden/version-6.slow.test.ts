@@ -1,10 +1,12 @@
-/** Data of cluster version 6 keeps its results, and gets version 7 before its first new request. */
+/** Data of cluster version 6 keeps its results, and gets the newest version before its first new request. */
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { startNode } from 'zlayer-consensus';
 import { inspectStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
+import { PROTOCOL_MAX } from 'zlayer-consensus/ports';
 import { GroupClient, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { singleNode } from './products.ts';
@@ -26,7 +28,7 @@ async function prepare(t: TestContext, product: 'node' | 'host', source: string)
   /** Checks the recorded items, and adds one. */
   const check = async ({ commands, queries }: Items, recorded = RECORDED): Promise<void> => {
     await commands.add('c');
-    assert.equal(versions.get('c'), 7);
+    assert.equal(versions.get('c'), PROTOCOL_MAX);
     assert.ok((versions.get('b') ?? 6) <= 6);
     assert.equal((await commands.add('a', { idempotencyKey: 'a' })).value, 1);
     assert.deepEqual(await queries.list(), [...recorded, 'c']);
@@ -48,7 +50,7 @@ for (const source of ['killed', 'stopped', 'restored', 'recovered']) {
     }
     const node = await startNode({ ...settings, app: itemsApp });
     await check(node).finally(() => node.shutdown());
-    assert.equal(formatOf(settings.directory), 7);
+    assert.equal(formatOf(settings.directory), PROTOCOL_MAX);
   });
 }
 
@@ -75,6 +77,6 @@ for (const source of ['killed', 'stopped', 'restored']) {
     } finally {
       await host.shutdown();
     }
-    assert.equal(formatOf(settings.directory), 7);
+    assert.equal(formatOf(settings.directory), PROTOCOL_MAX);
   });
 }

@@ -1,4 +1,5 @@
 /** `backup` without a directory, against real nodes. */
+
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
@@ -8,6 +9,7 @@ import { buffer } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import timers from 'node:timers';
 import { startNode } from 'zlayer-consensus';
+import { PROTOCOL_MAX } from 'zlayer-consensus/ports';
 import { receiveBackup, systemFileSystem } from 'zlayer-consensus/toolkit';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
@@ -201,8 +203,11 @@ describe('backup without a directory', () => {
   test('status shows the cluster version', async (t) => {
     const { as } = await startAppCluster(t, 1);
     const status = JSON.parse((await runCommand(['status', '--json', ...as('monitor')])).output);
-    assert.equal(status.clusterVersion, 7);
-    assert.match((await runCommand(['status', ...as('monitor')])).output, /^cluster version 7$/m);
+    assert.equal(status.clusterVersion, PROTOCOL_MAX);
+    assert.match(
+      (await runCommand(['status', ...as('monitor')])).output,
+      new RegExp(`^cluster version ${PROTOCOL_MAX}$`, 'm'),
+    );
   });
 });
 

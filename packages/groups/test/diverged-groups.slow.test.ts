@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CorruptionError, ProtocolError } from 'zlayer-consensus';
+import { PROTOCOL_MAX } from 'zlayer-consensus/ports';
 import { clusterStatus } from '../../consensus/src/node/service/cluster-status.ts';
 import { BackupFiles } from '../src/backup/backup-files.ts';
 import { backupGroups } from '../src/client/backup-groups.ts';
@@ -78,7 +79,7 @@ test('the backup of a replaced state records the cluster version', async () => {
   const { replaced } = await hosts.run(hosts.connect().client.replaceState({ group: 'all' }));
   const { fileSystem } = parts.log.backups ?? assert.fail();
   const [entry] = await hosts.run(new BackupFiles(fileSystem, replaced[0]?.backups[0]?.location ?? '').readManifest());
-  assert.equal(entry?.snapshot?.clusterVersion, 7);
+  assert.equal(entry?.snapshot?.clusterVersion, PROTOCOL_MAX);
 });
 
 test('a backup with the option host has the state of a fenced replica', async () => {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { PROTOCOL_MAX } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { watchVersions } from '../../../consensus/test/support/cluster-versions.ts';
 import { startTestCluster } from '../../src/index.ts';
@@ -14,5 +15,5 @@ test('a test cluster applies its first request at the newest cluster version, as
   const cluster = await startTestCluster({ initialState: () => ({}), apply: (_state, request: string) => request });
   await cluster.run(cluster.node(2).propose('first'));
   await cluster.agreedState();
-  assert.deepEqual([...versions], [7]);
+  assert.deepEqual([...versions], [PROTOCOL_MAX]);
 });
