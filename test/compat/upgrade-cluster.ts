@@ -8,6 +8,7 @@ import { inspectStorage } from 'zlayer-consensus/offline';
 import { openStateReader } from 'zlayer-consensus-lmdb';
 import { Ledger } from '../../tools/chaos/lifecycle/ledger.ts';
 import { eventually } from '../../tools/chaos/support/failure.ts';
+import { formatOf } from '../golden/releases.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess, type NodeProcessOptions } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -153,6 +154,11 @@ export class Cluster {
   /** The output of all processes. */
   get output(): string {
     return this.history.map(({ member }) => member.output).join('');
+  }
+
+  /** The distinct cluster versions that the serving nodes have stored. */
+  get versions(): unknown[] {
+    return [...new Set(this.serving.keys().map((id) => formatOf(this.directoryOf(id))))];
   }
 
   addressOf(id: number): string {

@@ -1,7 +1,7 @@
 /**
  * The upgrade test of CI and `npm run release`: takes each product from the tarballs of the previous release to those in
- * `release/`, under checked load. Then all nodes are killed, and replay the entries since the last upgrade. They
- * return to the previous release, and are upgraded again. See docs/internals/development.md for its settings.
+ * `release/`, under checked load. It rolls back while one node is not upgraded yet, and is refused afterwards. All nodes
+ * are also killed, and replay the entries of both cluster versions. See docs/internals/development.md for its settings.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -9,8 +9,10 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { stopOnSignals } from 'zlayer-consensus';
+import { PROTOCOL_MAX, PROTOCOL_MIN } from 'zlayer-consensus/ports';
 import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
+import { hashesOf } from '../support/hashes-of.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
 import { type Audit, checkAudit, checkEffects, notFound, OVERFLOW_ID, throwing, withTimer } from './upgrade-writes.ts';
@@ -24,6 +26,10 @@ const PRODUCTS_WITH_COMMANDS = ['memory', 'lmdb', 'groups'];
 const PRODUCTS_WITH_KEYS = [...PRODUCTS_WITH_COMMANDS, 'sqlite'];
 /** The others are called over HTTP. */
 const PRODUCTS_WITH_CLIENTS = [...PRODUCTS_WITH_COMMANDS, 'coordination'];
+/** The backups of the others hold only the application's data, and no cluster version. */
+const PRODUCTS_WITH_VERSIONED_BACKUPS = [...PRODUCTS_WITH_COMMANDS, 'coordination'];
+const ACTIVATION = new RegExp(`activated cluster version ${PROTOCOL_MAX}`);
+const REFUSAL = new RegExp(`(has format|needs cluster) version ${PROTOCOL_MAX}, but`);
 const OVERFLOW = /Maximum call stack size exceeded/;
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
@@ -56,6 +62,12 @@ async function install(t: TestContext, tarballs: string): Promise<Project> {
   project.addFixtures(PROGRAM, LOCKS_PROGRAM);
   await project.run(`npm install ${tarballs}/*.tgz`);
   return project;
+}
+
+async function expectRefusal(member: Member): Promise<void> {
+  await retry(() => assert.match(member.stderr, REFUSAL));
+  assert.deepEqual(await member.exit, [1, null]);
+  assert.doesNotMatch(member.stdout, /^started$/m);
 }
 
 /** The first write, and the index after which the log is to be replayed. */
@@ -99,8 +111,9 @@ class Upgrade {
     await this.#step('restore the backup from before', () => restoreOld('current'));
     await this.#useNewGroup('create a group beside the previous release', 1);
     await this.#step('audit beside the previous release', () => this.#audit());
-    await this.#finish();
+    await this.#step('restore a new backup on the previous release', () => this.#restoreMixedBackup());
     await this.#returnAndUpgrade();
+    await this.#finish();
     await this.#releaseLocks();
     const { acknowledged, failed, gapMs } = this.#total;
     console.log(
@@ -108,13 +121,26 @@ class Upgrade {
     );
   }
 
-  /** Upgrades the last node, and lets all nodes replay the entries since then. */
-  async #finish(): Promise<void> {
+  /**
+   * Node 3 stays on the previous release, which keeps the cluster version from rising. Each release also replays entries
+   * that the other has applied.
+   */
+  async #returnAndUpgrade(): Promise<void> {
     this.#cluster.keepsLog = true;
-    await this.#step('restart node 1', () => this.#upgrade(1));
-    await this.#step('restart node 2', () => this.#upgrade(2));
+    const moveBoth = async (release: Release): Promise<void> => {
+      await this.#step(`move node 1 to the ${release} release`, () => this.#move(1, release, 'SIGTERM'));
+      const kill = (): Promise<void> => this.#move(2, release, 'SIGKILL');
+      await this.#step(`kill -9 node 2, and move it to the ${release} release`, kill, true);
+    };
+    await moveBoth('previous');
+    await this.#useNewGroup('use the new group after the rollback', 2);
+    await moveBoth('current');
+  }
+
+  /** Upgrades the last node, which activates the new cluster version. Each audit repeats the previous release's keys too. */
+  async #finish(): Promise<void> {
     const start = await this.#step('upgrade node 3', () => this.#upgradeLast());
-    await this.#useNewGroup('use the new group after the upgrade', 2);
+    await this.#useNewGroup('use the new group after the upgrade', 3);
     // The outage can outlast the deadline of a call for a lock.
     await this.#releaseLocks();
     if (this.#overflows) {
@@ -122,23 +148,10 @@ class Upgrade {
     }
     await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
     await this.#holdLocks();
+    await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('upgrade the client', () => this.#useClient('current'));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
     await this.#step('restore a backup of the new release', () => this.#restoreNewBackup());
-  }
-
-  /** Each release also replays entries that the other has applied. The client stays on the current release. */
-  async #returnAndUpgrade(): Promise<void> {
-    const cluster = this.#cluster;
-    const moveAll = async (release: Release): Promise<void> => {
-      await this.#step(`move node 1 to the ${release} release`, () => cluster.replace(1, release));
-      const kill = (): Promise<unknown> => cluster.stop(2, 'SIGKILL').then(() => cluster.start(2, release));
-      await this.#step(`kill -9 node 2, and move it to the ${release} release`, kill, true);
-      await this.#step(`move node 3 to the ${release} release`, () => cluster.replace(3, release));
-    };
-    await moveAll('previous');
-    await this.#useNewGroup('use the new group after the rollback', 3);
-    await moveAll('current');
     await this.#step('audit', () => this.#audit());
   }
 
@@ -148,20 +161,35 @@ class Upgrade {
     }
   }
 
-  async #upgrade(id: number): Promise<void> {
-    await this.#cluster.stop(id);
+  async #move(id: number, release: Release, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    await this.#cluster.stop(id, signal);
     this.#cluster.saveState(id);
-    await this.#cluster.start(id, 'current');
+    await this.#cluster.start(id, release);
   }
 
-  /** A node builds a snapshot when it stops, so the entries to replay begin where the last node has stopped. */
+  /** A node builds a snapshot when it stops, so the entries of the old version to replay are written while it is down. */
   async #upgradeLast(): Promise<ReplayStart> {
     const cluster = this.#cluster;
     await cluster.stop(3);
     cluster.saveState(3);
     const start = { writeId: cluster.writeCount, index: (await cluster.logOf(3)).lastIndex };
+    await cluster.check();
+    assert.doesNotMatch(cluster.output, ACTIVATION);
+    assert.deepEqual(cluster.versions, [PROTOCOL_MIN]);
     await cluster.start(3, 'current');
+    await retry(() => assert.match(cluster.output, ACTIVATION));
+    await retry(() => assert.deepEqual(cluster.versions, [PROTOCOL_MAX]));
     return start;
+  }
+
+  /** The previous release must refuse the node's directory, and change nothing in it. */
+  async #refuseRollback(id: number): Promise<void> {
+    const cluster = this.#cluster;
+    await cluster.stop(id);
+    const before = hashesOf(cluster.directoryOf(id));
+    await expectRefusal(cluster.launch(id, 'previous'));
+    assert.deepEqual(hashesOf(cluster.directoryOf(id)), before);
+    await cluster.start(id, 'current');
   }
 
   /** Resolves when each node has saved a checksum after the overflow, and so can replay it without an operator. */
@@ -336,10 +364,15 @@ class Upgrade {
     }
   }
 
+  async #restoreMixedBackup(): Promise<void> {
+    const restore = await this.#backUp('mixed');
+    await restore('previous');
+  }
+
   async #restoreNewBackup(): Promise<void> {
     const restore = await this.#backUp('after');
     await restore('current');
-    await restore('previous');
+    await restore('previous', { isRefused: PRODUCTS_WITH_VERSIONED_BACKUPS.includes(this.#product) });
   }
 
   async #join(release: Release): Promise<number> {
@@ -406,18 +439,21 @@ class Upgrade {
   }
 
   /** Makes a backup, and returns a function that restores it as a cluster of one node and checks that. */
-  async #backUp(name: string): Promise<(release: Release) => Promise<void>> {
+  async #backUp(name: string): Promise<(release: Release, expected?: { isRefused: boolean }) => Promise<void>> {
     const cluster = this.#cluster;
     const restoreFrom = join(cluster.folder, `backup-${name}`);
     const asOfMs = Date.now();
     await cluster.member(1).call('list');
     await cluster.member(1).call('backUp', restoreFrom);
-    return async (release) => {
+    return async (release, expected) => {
       this.#lastId += 1;
       const address = cluster.addressOf(this.#lastId);
       // The timers of a backup fire again, and their effects get new keys.
       const settings = { id: 1, peers: [address], join: false, restoreFrom, effectsFile: `${restoreFrom}-effects` };
       const member = cluster.launch(this.#lastId, release, settings);
+      if (expected?.isRefused === true) {
+        return await expectRefusal(member);
+      }
       await member.whenPrinted(/^started$/m);
       cluster.ledger.check(`the backup from ${name}`, await member.call('list'), asOfMs);
       await member.kill();
