@@ -111,10 +111,11 @@ async function installFromGit(project: Project): Promise<void> {
 /** The published types omit internal members, so a call can compile against the sources but not against the package. */
 const BACKUPS = `
 import type { ConsensusNode } from 'zlayer-consensus';
-import { startBackups } from 'zlayer-consensus/offline';
+import { backUpNode, startBackups } from 'zlayer-consensus/offline';
 
 declare const node: ConsensusNode<string, number>;
-startBackups(node, { directory: 'data', folder: 'backups' });
+startBackups(node, { folder: 'backups' });
+void backUpNode(node, { file: 'backup' });
 `;
 
 export async function checkReadme(project: Project): Promise<void> {

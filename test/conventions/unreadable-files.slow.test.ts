@@ -5,7 +5,7 @@ import { basename, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
-import { backupStorage, inspectStorage, verifyStorage } from 'zlayer-consensus/offline';
+import { inspectStorage, verifyStorage } from 'zlayer-consensus/offline';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { checkEmpty } from '../../packages/consensus/src/adapters/storage/fill-directory.ts';
 import { resolveOptions } from '../../packages/etcd/src/start/resolve-options.ts';
@@ -97,12 +97,6 @@ test("an unreadable folder among Prisma's migrations is not skipped", async () =
 test("zlayer-etcd does not start empty beside etcd's own data files if it cannot read them", async () => {
   const dataDir = directoryWith({ 'member/snap/db': '' });
   await assertFailsWithout(join(dataDir, 'member'), async () => resolveOptions({ dataDir }));
-});
-
-test('a host whose groups cannot be read is not backed up without them', async () => {
-  const { directory } = await stopped('startHost');
-  const options = { directory, file: join(temporaryDirectory(), 'backup'), minIndex: 1, clusterId: 'unread' };
-  await assertFailsWithout(join(directory, 'groups'), () => backupStorage(options));
 });
 
 test('a restore does not take an unreadable target for an empty one', async () => {

@@ -1,21 +1,18 @@
 /** Follows the recipe of docs/guide/custom-adapters.md for the backup of a cluster with a custom log store. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { readdirSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { ConsensusNodeBuilder, startNode } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
-import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { backUpNode, restoreBackup } from 'zlayer-consensus/offline';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { OwnLogStore } from '../../examples/own-store/own-log-store.ts';
 import { FileSnapshotStore } from '../../packages/consensus/src/adapters/storage/index.ts';
 import { SILENT } from '../../packages/consensus/test/support/cluster.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { until } from '../support/until.ts';
-import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const authToken = 'the-token-of-this-test';
 const LINES = { initialState: (): string[] => [], apply: (lines: string[], line: string) => lines.push(line) };
@@ -33,39 +30,21 @@ async function startOnOwnStore(t: TestContext, id: number, address: string) {
     await node.shutdown();
     server.close().closeAllConnections();
   });
-  return { node, directory };
+  return { node };
 }
 
-async function importRecipe() {
-  const blocks = findCodeBlocks(readRepositoryFile('docs/guide/custom-adapters.md'));
-  const recipe = blocks.find(({ code }) => code.includes('startBackupNode'))?.code ?? '';
-  const code = recipe.replace(/from '(.+)'/g, (_all, specifier) => `from '${import.meta.resolve(specifier)}'`);
-  return await import(`data:text/javascript,${encodeURIComponent(code)}`);
-}
-
-test('a learner backs up a cluster with a custom log store, and the backup is restored into that store', async (t) => {
-  const [voterAddress = '', learnerAddress = '', restoredAddress = '', newAddress = ''] = await freeAddresses(4);
+test('a node with a custom log store backs itself up, and the backup is restored into that store', async (t) => {
+  const [voterAddress = '', restoredAddress = '', newAddress = ''] = await freeAddresses(3);
   const voter = await startOnOwnStore(t, 1, voterAddress);
   await voter.node.bootstrap();
   await voter.node.propose('first');
   await voter.node.propose('second');
-  const folder = temporaryDirectory();
-  const direct = { directory: voter.directory, file: join(folder, 'direct'), minIndex: 0, clusterId: 'any' };
-  await assert.rejects(backupStorage(direct), /does not contain a log.*add a learner with the built-in storage/);
-
-  const common = { ...LINES, authToken, logger: SILENT };
-  const { startBackupNode } = await importRecipe();
-  const place = { id: 2, address: learnerAddress, peers: [voterAddress], directory: temporaryDirectory() };
-  const learner = await startBackupNode({ ...common, ...place }, folder);
-  t.after(() => learner.shutdown());
-  const findBackup = (): string | undefined => readdirSync(folder).find((name) => /^backup-\w+$/.test(name));
-  await until(() => findBackup() !== undefined);
-  assert.deepEqual([voter.node.voterIds(), voter.node.learnerIds()], [[1], [2]]);
-  await learner.shutdown();
+  const { file } = await backUpNode(voter.node, { file: join(temporaryDirectory(), 'backup') });
   await voter.node.shutdown();
 
   const [directory, address] = [temporaryDirectory(), restoredAddress];
-  await restoreBackup({ file: join(folder, findBackup() ?? ''), directory, nodeId: 3, address });
+  await restoreBackup({ file, directory, nodeId: 3, address });
+  const common = { ...LINES, authToken, logger: SILENT };
   const restored = await startNode({ ...common, id: 3, address, peers: [address, newAddress], directory });
   t.after(() => restored.shutdown());
   const { node } = await startOnOwnStore(t, 4, newAddress);

@@ -298,7 +298,7 @@ for (const isInLmdb of [false, true]) {
     const namesOf = (prefix: string, length: number) => Array.from({ length }, (_, number) => `${prefix}-${number}`);
     const [old, later] = [namesOf('old', 300), [...namesOf('later', 50), 'old-7']];
     await Promise.all(old.map((name) => commands.deposit(name)));
-    await run('zlayer-consensus backup /data/node-1 --to backup --url 10.0.0.1:9000 --token-file token');
+    await run('zlayer-consensus backup --to backup --url 10.0.0.1:9000 --token-file token');
     await commands.open('between the backup and the mistake');
     await commands.deleteAll();
     await Promise.all(later.map((name) => commands.open(name)));

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, type TestContext, test } from 'node:test';
 import { startNode } from 'zlayer-consensus';
+import { backUpNode } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
-import { backUp, compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
+import { compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
 import { addressOf, SILENT } from '../../consensus/test/support/cluster.ts';
 import { InterruptedError, runCli } from '../src/run-cli.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';
@@ -61,11 +62,10 @@ describe('inspect', () => {
   test('shows and checks a backup', async (t) => {
     const workspace = await Workspace.prepare(t);
     const file = workspace.at('backup');
-    await backUp((await workspace.single(15)).node, workspace.directory(1), file);
+    await backUpNode((await workspace.single(15)).node, { file });
     for (const args of [
       ['inspect', file],
       ['verify', file],
-      ['backup', '--verify', file],
     ]) {
       const { code, output, errors } = await runCommand(args);
       assert.equal(code, 0, errors);
@@ -128,19 +128,16 @@ describe('backup and restore', () => {
   test('include the newest write on a follower, and delete nothing unless the backup is current', async (t) => {
     const { workspace, withState } = await startServing(t, 2);
     const [leader, follower] = [withState('leader'), withState('follower')];
-    const foreign = (await startServing(t, 1)).withState('leader');
     const [folder, old] = [workspace.at('backups'), 'backup-20200101T000000Z'];
     await mkdir(folder);
     await writeFile(`${folder}/${old}`, 'old');
-    const backup = ['backup', follower.directory, '--into', folder, '--keep', '1'];
+    const backup = ['backup', '--into', folder, '--keep', '1'];
     const assertFails = async (connection: readonly string[], message: RegExp): Promise<void> => {
       const before = await readdir(folder);
       const { code, errors } = await runCommand([...backup, ...connection]);
       assert.match(errors, message);
       assert.deepEqual([code, await readdir(folder)], [1, before]);
     };
-    await assertFails(foreign.connection, /belongs to cluster/);
-    await assertFails(leader.connection, /but the cluster has committed/);
 
     const { logId } = await leader.node.clientWrite('newest');
     const { header, removed } = JSON.parse((await runCommand([...backup, ...follower.connection, '--json'])).output);
@@ -152,19 +149,19 @@ describe('backup and restore', () => {
 
   test('fail on a leader that has lost its quorum and is still ready', async (t) => {
     const { workspace, withState } = await startServing(t, 2);
-    const { directory, connection } = withState('leader');
+    const { connection } = withState('leader');
     await withState('follower').node.raft.shutdown();
-    const { code } = await runCommand(['backup', directory, '--to', workspace.at('backup'), ...connection]);
+    const { code } = await runCommand(['backup', '--to', workspace.at('backup'), ...connection]);
     assert.equal(code, 1);
     await assert.rejects(readFile(workspace.at('backup')), { code: 'ENOENT' });
   });
 
   test('print a report', async (t) => {
     const { workspace, withState } = await startServing(t, 1);
-    const { directory, connection } = withState('leader');
+    const { connection } = withState('leader');
     const [file, restored] = [workspace.at('backup'), workspace.at('restored')];
     const restore = ['restore', file, '--to', restored, '--id', '4', '--address', 'd:1', '--bump-index', '500'];
-    const made = await runCommand(['backup', directory, '--to', file, ...connection]);
+    const made = await runCommand(['backup', '--to', file, ...connection]);
     assert.match(made.output, /^Wrote .*backup, \d.*last entry {2}1:3,/s);
     const { code, stdout } = await runProgram(restore);
     assert.equal(code, 0);
@@ -178,17 +175,18 @@ describe('backup and restore', () => {
 
   test('leave no file behind when a backup is interrupted', async (t) => {
     const { workspace, withState } = await startServing(t, 1);
-    const { node, directory, connection } = withState('leader');
+    const { node, connection } = withState('leader');
     // Enough data for a progress bar, whose first output triggers the interruption.
     for (let i = 0; i < 70; i++) {
       await node.propose('x'.repeat(1024 * 1024));
     }
+    await node.raft.trigger().snapshot();
     const controller = new AbortController();
     const terminal = fakeTerminal({ input: '', onError: () => controller.abort(new InterruptedError('SIGINT')) });
-    const backup = ['backup', directory, '--to', workspace.at('backup'), ...connection];
+    const backup = ['backup', '--to', workspace.at('backup'), ...connection];
     const code = await runCli(backup, { terminal, signal: controller.signal });
     assert.equal(code, 130);
-    assert.match(terminal.errors(), /snapshot \[.*\] \d+ % of \d.*interrupted by SIGINT/s);
+    assert.match(terminal.errors(), /receive \[.*\] \d+ % of \d.*interrupted by SIGINT/s);
     assert.deepEqual(await readdir(workspace.path), ['node-1', 'token']);
 
     // A real signal may arrive too late, in which case the backup must be complete.

@@ -4,12 +4,13 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { Writable } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { backUpNode } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { openDurableStorage } from '../../consensus/src/adapters/storage/data-directory.ts';
 import { MemStateMachine } from '../../consensus/src/adapters/storage/memory/index.ts';
 import { readSnapshotRows } from '../../consensus/src/offline/index.ts';
-import { backUp, contentOf, startOnDisk, Workspace } from '../../consensus/test/offline/durable-cluster.ts';
+import { contentOf, startOnDisk, Workspace } from '../../consensus/test/offline/durable-cluster.ts';
 import { SILENT } from '../../consensus/test/support/cluster.ts';
 import { openDatabase } from '../../sqlite/src/index.ts';
 import { runCli } from '../src/run-cli.ts';
@@ -22,7 +23,7 @@ test('prints a stopped node and its backup alike, changes no file, and tells of 
   const [directory, backup] = [workspace.directory(1), workspace.at('backup')];
   const running = await workspace.single(2);
   assert.match((await inspect(directory)).errors, /has no snapshot yet/);
-  await backUp(running.node, directory, backup);
+  await backUpNode(running.node, { file: backup });
   const position = JSON.stringify(running.node.metrics().lastApplied);
   const row = '{"path":[{"key":"k"}],"value":2}';
   assert.equal((await inspect(backup)).output, `{"position":${position}}\n${row}\n`);
@@ -51,7 +52,7 @@ test('streams a state in LMDB from a stopped node and from its backup', async (t
   await Promise.all(
     Array.from({ length: 3000 }, (_, value) => node.propose({ key: `${value}`.padEnd(200, 'é'), value })),
   );
-  await backUp(node, directory, backup);
+  await backUpNode(node, { file: backup });
   await node.shutdown();
   const before = await contentOf(directory);
   const { output } = await inspect(directory);

@@ -1,6 +1,6 @@
-/** `backup` without a directory, against real nodes. */
+/** `backup`, against real nodes. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { globSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
@@ -8,6 +8,7 @@ import { buffer } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import timers from 'node:timers';
 import { startNode } from 'zlayer-consensus';
+import { backUpNode } from 'zlayer-consensus/offline';
 import { receiveBackup, systemFileSystem } from 'zlayer-consensus/toolkit';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
@@ -63,8 +64,8 @@ async function restore(file: string, { directory, address }: { directory: string
   assert.equal((await runCommand(['restore', file, '--to', directory, '--id', '1', '--address', address])).code, 0);
 }
 
-describe('backup without a directory', () => {
-  test('has the newest write on a follower, equals the copy from its directory, and can be restored', async (t) => {
+describe('backup', () => {
+  test('has the newest write on a follower, equals that of backUpNode, and can be restored', async (t) => {
     const { leader, followers, as, root, folder } = await startAppCluster(t, 3, { isDurable: true });
     const follower = followers[0] ?? assert.fail();
     const [file, local] = [join(folder, 'remote'), join(folder, 'local')];
@@ -73,7 +74,7 @@ describe('backup without a directory', () => {
     await leader.commands.put(['a', 'newest']);
     const { code, output } = await runCommand(['backup', '--to', file, '--json', ...as('operator', follower)]);
     assert.deepEqual([code, JSON.parse(output).header.source.nodeId, read.mock.callCount()], [0, follower.nodeId, 1]);
-    await runCommand(['backup', join(root, `node-${follower.nodeId}`), '--to', local, ...as('operator', follower)]);
+    await backUpNode(follower, { file: local });
     assert.deepEqual(readFileSync(file), readFileSync(local));
     assert.match(JSON.stringify(follower.raft.runtime.registry.history), /operator at 127.0.0.1 requested backup/);
 
@@ -142,6 +143,25 @@ describe('backup without a directory', () => {
     leader.raft.runtime.health.state('STATE_DIVERGED', 'its state differs');
     const { errors } = await runCommand(['backup', '--to', join(folder, 'backup'), ...as('operator')]);
     assert.match(errors, /not ready: its state differs \(--force/);
+  });
+
+  test('refuses a removed node', async (t) => {
+    const { leader, followers, as, folder } = await startAppCluster(t, 3);
+    const removed = followers[0] ?? assert.fail();
+    await leader.removeMember(removed.nodeId);
+    await until(() => !removed.health().ready);
+    const { code, errors } = await runCommand(['backup', '--to', join(folder, 'backup'), ...as('operator', removed)]);
+    assert.deepEqual([code, /is not ready/.test(errors), readdirSync(folder)], [1, true, []]);
+  });
+
+  test("leaves no file if the node's snapshot is damaged", async (t) => {
+    const { leader, as, root, folder } = await startAppCluster(t, 1, { isDurable: true });
+    await leader.commands.put(['a', 'x'.repeat(1000)]);
+    await leader.raft.trigger().snapshot();
+    const [path = ''] = globSync(join(root, 'node-1', 'snapshots', '*.snapshot'));
+    writeFileSync(path, readFileSync(path, 'latin1').replace('xxxx', 'xyxx'), 'latin1');
+    const { code, errors } = await runCommand(['backup', '--to', join(folder, 'backup'), ...as('operator')]);
+    assert.deepEqual([code, readdirSync(folder)], [1, []], errors);
   });
 
   test('leaves no file after a broken connection, corruption or a full disk, and replaces none', async (t) => {

@@ -12,10 +12,10 @@ import { readHelpTexts } from '../../../test/docs/help.ts';
 import { readRepositoryFile } from '../../../test/docs/markdown.ts';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { copySnapshot } from '../../consensus/src/offline/backup.ts';
 import { PAGE, PROBES } from '../../consensus/src/operations/operations-service.ts';
 import { prometheusText } from '../../consensus/src/operations/prometheus-text.ts';
 import { ROUTES } from '../../consensus/src/operations/routes.ts';
+import { saveSnapshotAsBackup } from '../../consensus/test/offline/snapshot-as-backup.ts';
 import { runCli } from '../src/run-cli.ts';
 import { type CommandResult, fakeTerminal, runCommand } from './fake-terminal.ts';
 
@@ -47,7 +47,7 @@ const COMMANDS: Readonly<Record<string, readonly [args: string, output?: RegExp]
   inspect: ['@/1'],
   'inspect --state': ['@/1'],
   verify: ['@/1'],
-  backup: ['@/1 --to @/refused URL'],
+  backup: ['--to @/refused URL'],
   query: ['balance URL'],
   restore: ['@/groups --to @/refused --id 1 --address a:1'],
   compare: ['@/1 @/2'],
@@ -145,21 +145,19 @@ describe('the table of tools', () => {
     const { node } = first().parts;
     const [own, file, target] = [join(directory, '1'), join(directory, 'old'), join(directory, 'refused')];
     await node.raft.trigger().snapshot();
-    const { identity, snapshots } = await offline.inspectStorage({ directory: own });
-    await copySnapshot({ path: snapshots[0]?.path ?? '', source: identity, file, reserveBytes: 0 }, {});
-    const source = { directory: own, minIndex: 0, clusterId: identity.clusterId };
+    await saveSnapshotAsBackup(own, file);
     const calls = {
-      backupInto: () => offline.backupInto({ ...source, folder: join(directory, 'folder') }),
-      backupStorage: () => offline.backupStorage({ ...source, file: target }),
+      backUpNode: () => offline.backUpNode(node, { file: target }),
       inspectBackup: () => offline.inspectBackup({ file }),
       inspectState: () => offline.inspectState({ path: own }),
       restoreBackup: () => offline.restoreBackup({ file, directory: target, nodeId: 1, address: 'a:1' }),
-      startBackups: async () => offline.startBackups(node, { directory: own, folder: target }),
+      startBackups: async () => offline.startBackups(node, { folder: target }),
       verifyStorage: () => offline.verifyStorage({ directory: own }),
     };
     assert.deepEqual(Object.keys(calls), Object.keys(offline).filter(replacementOf));
     for (const [name, call] of Object.entries(calls)) {
-      await assert.rejects(call, { code: 'STORAGE', message: new RegExp(replacementOf(name) ?? '') }, name);
+      const code = ['backUpNode', 'startBackups'].includes(name) ? 'SNAPSHOT' : 'STORAGE';
+      await assert.rejects(call, { code, message: new RegExp(replacementOf(name) ?? '') }, name);
     }
   });
 

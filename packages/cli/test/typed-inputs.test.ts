@@ -50,8 +50,8 @@ test('no command creates a path with stray white space', async (t) => {
   const directory = temporaryDirectory(t);
   for (const args of [
     ['certificates', '--node', '1=a, b', '--to'],
-    ['backup', directory, '--to'],
-    ['backup', directory, '--into'],
+    ['backup', '--to'],
+    ['backup', '--into'],
     ['groups', 'backup', '--url', '127.0.0.1:1'],
   ]) {
     const { errors } = await runCommand([...args, join(directory, 'out\r')]);

@@ -13,7 +13,7 @@ import { lockDirectory } from '../../../packages/consensus/src/adapters/system/d
 import { systemFileSystem } from '../../../packages/consensus/src/adapters/system/system-file-system.ts';
 import { ConsensusClient } from '../../../packages/consensus/src/client/index.ts';
 import { type ConsensusConfig, startNode } from '../../../packages/consensus/src/index.ts';
-import { backupStorage } from '../../../packages/consensus/src/offline/index.ts';
+import { backUpNode } from '../../../packages/consensus/src/offline/index.ts';
 import { operationsService } from '../../../packages/consensus/src/operations/index.ts';
 import { temporaryDirectory } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
 import { StateEnvironment } from '../../../packages/lmdb/src/state-environment.ts';
@@ -67,8 +67,7 @@ describe('while the process is out of file descriptors', { skip: WITHOUT_PRLIMIT
     const node = await start(t, directory);
     assert.equal(await duringShortage(() => node.propose(LARGE)), 1);
     const snapshot = await duringShortage(() => node.raft.trigger().snapshot());
-    const current = { minIndex: node.metrics().lastApplied.index, clusterId: node.metrics().clusterId };
-    const backup = await duringShortage(() => backupStorage({ directory, file: join(root, 'backup'), ...current }));
+    const backup = await duringShortage(() => backUpNode(node, { file: join(root, 'backup') }));
     assert.deepEqual(backup.header.lastLogId, snapshot?.meta.lastLogId);
     assert.equal(await node.propose(''), 2);
     await node.shutdown();

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
-import { backupStorage } from 'zlayer-consensus/offline';
+import { type BackedUpNode, backUpNode } from 'zlayer-consensus/offline';
 import type { StateTransaction } from 'zlayer-consensus-lmdb';
 import type { Coordination } from 'zlayer-coordination';
 import type { Database, View } from 'zlayer-sqlite';
@@ -61,16 +61,8 @@ function optionsOf({ id, address, peers, directory, tokenFile }: Settings) {
   return { id, address, peers, directory, authToken: { file: tokenFile }, logger, config };
 }
 
-type SnapshotSource = Pick<ConsensusNode<unknown, unknown>, 'metrics' | 'raft'>;
-
-async function backUpNode(
-  node: SnapshotSource,
-  directory: string,
-  file = `${directory}-${randomUUID()}`,
-): Promise<void> {
-  const { lastApplied, clusterId } = node.metrics();
-  await node.raft.trigger().snapshot();
-  await backupStorage({ directory, file, minIndex: lastApplied.index, clusterId });
+function backUp(node: BackedUpNode, directory: string, file = `${directory}-${randomUUID()}`): Promise<unknown> {
+  return backUpNode(node, { file });
 }
 
 function memoryApp() {
@@ -94,8 +86,8 @@ async function startMemory(settings: Settings): Promise<RunningNode> {
     node,
     write: (id) => node.commands.add(id),
     list: () => node.queries.list(),
-    backUp: (file) => backUpNode(node, settings.directory, file),
-    calls: { largeWrite: () => node.commands.fill(FILLER), backUp: () => backUpNode(node, settings.directory) },
+    backUp: (file) => backUp(node, settings.directory, file),
+    calls: { largeWrite: () => node.commands.fill(FILLER), backUp: () => backUp(node, settings.directory) },
     stop: () => node.shutdown(),
   };
 }
@@ -108,8 +100,8 @@ async function startLmdb(settings: Settings): Promise<RunningNode> {
     node,
     write: (id) => node.commands.add(id),
     list: () => node.queries.list(),
-    backUp: (file) => backUpNode(node, settings.directory, file),
-    calls: { largeWrite: () => node.commands.fill(FILLER), backUp: () => backUpNode(node, settings.directory) },
+    backUp: (file) => backUp(node, settings.directory, file),
+    calls: { largeWrite: () => node.commands.fill(FILLER), backUp: () => backUp(node, settings.directory) },
     stop: () => node.shutdown(),
   };
 }
@@ -124,8 +116,8 @@ function keysNode(keys: Coordination, { directory }: Settings): Omit<RunningNode
     node,
     write: (id) => keys.put(`id/${id}`, ''),
     list: async () => (await keys.list('id/')).flatMap(idsOf),
-    backUp: (file) => backUpNode(node, directory, file),
-    calls: { largeWrite: () => keys.put('filler', FILLER), backUp: () => backUpNode(node, directory) },
+    backUp: (file) => backUp(node, directory, file),
+    calls: { largeWrite: () => keys.put('filler', FILLER), backUp: () => backUp(node, directory) },
   };
 }
 

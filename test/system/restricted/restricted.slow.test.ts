@@ -94,7 +94,6 @@ async function withReadOnlyBackups(t: TestContext, cluster: RestrictedCluster): 
     await inspectAll(backup);
     await inspectAll(killed);
     await restored.run('cli', 'inspect', backup);
-    await restored.run('cli', 'backup', '--verify', backup);
     await restored.run('cli', 'compare', stopped, killed);
     await restored.run('cli', 'restore', backup, '--to', directory, '--id', '1', '--address', address);
     await restored.start(1);

@@ -6,7 +6,7 @@ import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../test/support/until.ts';
 import { appBuilder } from '../../src/app/index.ts';
-import { backupStorage, restoreBackup } from '../../src/offline/index.ts';
+import { backUpNode, restoreBackup } from '../../src/offline/index.ts';
 import { startNode } from '../../src/start/start-node.ts';
 import { SILENT } from '../support/cluster.ts';
 
@@ -44,9 +44,7 @@ test('after a restore, a pending effect keeps its key, and the effects of repeat
   await node.ensureLinearizable();
   const atMs = Date.now() + 5000;
   await node.commands.begin(atMs);
-  const { lastApplied, clusterId } = node.metrics();
-  await node.raft.trigger().snapshot();
-  await backupStorage({ directory: original, file, minIndex: lastApplied.index, clusterId });
+  await backUpNode(node, { file });
   assert.ok(Date.now() < atMs, 'the backup must precede the timer');
   isReceiverUp = true;
   await untilDelivered(1);

@@ -1,21 +1,29 @@
 import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
-import { describe, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
+import { until } from '../../../../test/support/until.ts';
 import { checkedFileSystem } from '../../src/adapters/system/file-io.ts';
 import { systemFileSystem } from '../../src/adapters/system/system-file-system.ts';
 import { hasTakenOver } from '../../src/base/cluster-id.ts';
 import { CorruptionError, IdentityError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
 import type { FileSystem } from '../../src/base/ports/file-system.ts';
-import { backupStorage, copySnapshot, inspectBackup } from '../../src/offline/backup.ts';
+import { inspectBackup } from '../../src/offline/backup.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, compact, snapshotForBackup, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { saveSnapshotAsBackup } from './snapshot-as-backup.ts';
 
 /** The ID and address of the restored node. */
 const NEW = { nodeId: 1, address: addressOf(1) };
 
-describe('backupStorage and restoreBackup', () => {
+const DAMAGES: Readonly<Record<string, (bytes: Uint8Array) => Uint8Array>> = {
+  'has a flipped bit': (bytes) => bytes.with(-30, (bytes.at(-30) ?? 0) ^ 4),
+  'is truncated': (bytes) => bytes.subarray(0, -30),
+};
+
+describe('backUpNode and restoreBackup', () => {
   test('restore the state into a cluster that has the old name, and knows its predecessor', async (t) => {
     const workspace = await Workspace.prepare(t);
     const first = await workspace.single(30);
@@ -25,8 +33,8 @@ describe('backupStorage and restoreBackup', () => {
     await first.node.addVoter(2, addressOf(2));
     await write(first.node, 20);
     const { lastLogIndex, clusterId, instanceId } = first.node.metrics();
-    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-    const { header, sizeBytes } = await backUp(first.node, directory, file);
+    const file = workspace.at('backup');
+    const { header, sizeBytes } = await backUpNode(first.node, { file });
     await workspace.stop(first);
     await workspace.stop(2);
     assert.deepEqual(header.source, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
@@ -58,8 +66,8 @@ describe('backupStorage and restoreBackup', () => {
     await write(all[0].node, 30);
     await compact(all[0].node);
     await write(all[0].node, 10);
-    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-    await backUp(all[0].node, directory, file);
+    const file = workspace.at('backup');
+    await backUpNode(all[0].node, { file });
     for (const running of all) {
       await workspace.stop(running);
     }
@@ -103,7 +111,7 @@ describe('backupStorage and restoreBackup', () => {
     for (let i = 0; i < 12; i++) {
       acknowledged.push(value - 1);
       await node.wait().appliedIndexAtLeast(node.metrics().lastApplied.index + 25);
-      await backUp(node, workspace.directory(1), workspace.at(`backup-${i}`));
+      await backUpNode(node, { file: workspace.at(`backup-${i}`) });
     }
     load.abort();
     await writing;
@@ -119,39 +127,77 @@ describe('backupStorage and restoreBackup', () => {
   });
 
   for (const home of ['memory', 'disk']) {
-    test(`reject a missing snapshot, a stale one and another cluster, with the state in ${home}`, async (t) => {
+    test(`include the writes after the last snapshot, with the state in ${home}`, async (t) => {
       const workspace = await Workspace.prepare(t);
-      const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-      const { node } = await (home === 'disk' ? startOnDisk(workspace, 1, directory) : workspace.start(1));
+      const { node } = await (home === 'disk' ? startOnDisk(workspace, 1, workspace.directory(1)) : workspace.start(1));
       await node.bootstrap();
-      await write(node, 5);
-      const options = { directory, file, minIndex: 7, clusterId: node.metrics().clusterId };
-      await assert.rejects(backupStorage(options), /has no snapshot/);
-      await node.raft.trigger().snapshot();
-      await write(node, 1);
-      await assert.rejects(backupStorage({ ...options, minIndex: 8 }), /ends at index 7, but .* committed index 8/);
-      await assert.rejects(backupStorage({ ...options, clusterId: 'other' }), /not to cluster other/);
-      assert.deepEqual(await readdir(workspace.path), ['node-1']);
+      for (const name of ['without a snapshot', 'with an old one']) {
+        const { logId } = await node.clientWrite({ key: name, value: 1 });
+        assert.deepEqual((await backUpNode(node, { file: workspace.at(name) })).header.lastLogId, logId);
+      }
     });
   }
 
-  test('reject a corrupt snapshot, and do not fall back to an older one', async (t) => {
+  test('wait until a follower has the writes that it has missed', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const [leader, , { node }] = await workspace.three();
+    await node.ensureLinearizable();
+    workspace.hub.isolate(addressOf(3));
+    const { logId } = await leader.node.clientWrite({ key: 'missed', value: 1 });
+    assert.ok(node.health().ready && node.metrics().lastApplied.index < logId.index);
+    workspace.hub.heal();
+    const { header } = await backUpNode(node, { file: workspace.at('backup') });
+    assert.ok(header.lastLogId.index >= logId.index);
+  });
+
+  test('refuse a removed node, and name no flag of the command line', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const [leader, , { node }] = await workspace.three();
+    await leader.node.removeMember(3);
+    await until(() => !node.health().ready);
+    const refusal = { code: 'SNAPSHOT', message: /^(?!.*--force)no backup was created, because node 3 is not ready/ };
+    await assert.rejects(backUpNode(node, { file: workspace.at('backup') }), refusal);
+    assert.deepEqual((await readdir(workspace.path)).sort(), ['node-1', 'node-2', 'node-3']);
+  });
+
+  test('refuse a node that has stopped, or is fenced while it builds its snapshot', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(3);
+    const { health, snapshots } = node.raft.runtime;
+    const rebuild = snapshots.builder.rebuild.bind(snapshots.builder);
+    t.mock.method(snapshots.builder, 'rebuild', () => {
+      health.state('STATE_DIVERGED', 'its state differs');
+      return rebuild();
+    });
+    const file = workspace.at('backup');
+    await assert.rejects(backUpNode(node, { file }), /not ready: its state differs/);
+    await node.shutdown();
+    await assert.rejects(backUpNode(node, { file }), /is not ready/);
+    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+  });
+
+  for (const [damage, change] of Object.entries(DAMAGES)) {
+    test(`reject a snapshot that ${damage}, and do not fall back to an older one`, async (t) => {
+      const workspace = await Workspace.prepare(t);
+      const { node } = await workspace.single(20);
+      await node.raft.trigger().snapshot();
+      await write(node, 5);
+      await node.raft.trigger().snapshot();
+      const [path, file] = [await newestSnapshot(workspace.directory(1)), workspace.at('backup')];
+      await writeFile(path, change(await readFile(path)));
+      await assert.rejects(backUpNode(node, { file }), CorruptionError);
+      assert.deepEqual(await readdir(workspace.path), ['node-1']);
+      const { logId } = await node.clientWrite({ key: 'k', value: 0 });
+      assert.deepEqual((await backUpNode(node, { file })).header.lastLogId, logId);
+    });
+  }
+
+  test('reject damage that the snapshot store does not notice', async (t) => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(20);
-    await node.raft.trigger().snapshot();
-    await write(node, 5);
-    const options = {
-      directory: workspace.directory(1),
-      file: workspace.at('backup'),
-      ...(await snapshotForBackup(node)),
-    };
-    const path = await newestSnapshot(options.directory);
-    const bytes = await readFile(path);
-    for (const corrupt of [bytes.with(-30, (bytes.at(-30) ?? 0) ^ 4), bytes.subarray(0, -1)]) {
-      await writeFile(path, corrupt);
-      await assert.rejects(backupStorage(options), CorruptionError);
-    }
-    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    const close = await changeChunks(t, node, (chunk) => chunk.with(0, (chunk[0] ?? 0) ^ 1));
+    await assert.rejects(backUpNode(node, { file: workspace.at('backup') }), /snapshot does not match its checksum/);
+    assert.deepEqual([await readdir(workspace.path), close.mock.callCount()], [['node-1'], 1]);
   });
 
   test("do not accept a node's own snapshot as a backup", async (t) => {
@@ -169,7 +215,7 @@ describe('backupStorage and restoreBackup', () => {
       await node.propose({ key, value: 0 });
     }
     const file = workspace.at('backup');
-    await backUp(node, workspace.directory(1), file);
+    await backUpNode(node, { file });
     const refusal = { name: 'StorageError', message: /contains the catalogue of a host, and none of its groups/ };
     await assert.rejects(inspectBackup({ file }), refusal);
     await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW }), refusal);
@@ -178,12 +224,10 @@ describe('backupStorage and restoreBackup', () => {
   test('leave no file behind if the target disk is full or changes the data', async (t) => {
     const workspace = await Workspace.prepare(t);
     await compact((await workspace.single(1)).node);
-    const directory = workspace.directory(1);
-    const { identity: source } = await inspectStorage({ directory });
-    const copy = { path: await newestSnapshot(directory), source, file: workspace.at('backup'), reserveBytes: 0 };
+    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
     for (const fault of ['write', 'sync', 'rename', 'corrupt'] as const) {
       const expected = fault === 'corrupt' ? /block checksum/ : /the disk is full/;
-      await assert.rejects(copySnapshot(copy, {}, fileSystemWith(fault)), expected);
+      await assert.rejects(saveSnapshotAsBackup(directory, file, fileSystemWith(fault)), expected);
       assert.deepEqual(await readdir(workspace.path), ['node-1']);
     }
   });
@@ -198,7 +242,7 @@ describe('backupStorage and restoreBackup', () => {
   test('reject any corruption of a backup file, and leave no directory behind', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [file, corrupt] = [workspace.at('backup'), workspace.at('corrupt')];
-    await backUp((await workspace.single(20)).node, workspace.directory(1), file);
+    await backUpNode((await workspace.single(20)).node, { file });
     const bytes = await readFile(file);
     const step = Math.ceil(bytes.byteLength / 60);
     for (let at = 0; at < bytes.byteLength; at += step) {
@@ -220,11 +264,11 @@ describe('backupStorage and restoreBackup', () => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(5);
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-    await backUp(node, directory, file);
-    await assert.rejects(backUp(node, directory, file), (error) => {
+    await backUpNode(node, { file });
+    await assert.rejects(backUpNode(node, { file }), (error) => {
       return error instanceof StorageError && /already exists/.test(error.message);
     });
-    await assert.rejects(backUp(node, directory, workspace.at('no/such/place')), StorageError);
+    await assert.rejects(backUpNode(node, { file: workspace.at('no/such/place') }), StorageError);
     await assert.rejects(restoreBackup({ file, directory, ...NEW }), (error) => {
       return error instanceof StorageError && /not empty/.test(error.message);
     });
@@ -236,12 +280,20 @@ describe('backupStorage and restoreBackup', () => {
   test('reject with the abort reason, and leave nothing behind', async (t) => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(20);
-    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+    const file = workspace.at('backup');
     const reason = new Error('enough');
     const signal = AbortSignal.abort(reason);
-    await assert.rejects(backupStorage({ directory, file, signal, ...(await snapshotForBackup(node)) }), reason);
-    assert.deepEqual(await readdir(workspace.path), ['node-1']);
-    await backUp(node, directory, file);
+    await assert.rejects(backUpNode(node, { file, signal }), reason);
+    const [whileCopying, whileVerifying] = [new AbortController(), new AbortController()];
+    const close = await changeChunks(t, node, (chunk) => {
+      whileCopying.abort(reason);
+      return chunk;
+    });
+    await assert.rejects(backUpNode(node, { file, signal: whileCopying.signal }), reason);
+    const onProgress = (): void => whileVerifying.abort(reason);
+    await assert.rejects(backUpNode(node, { file, signal: whileVerifying.signal, onProgress }), reason);
+    assert.deepEqual([await readdir(workspace.path), close.mock.callCount()], [['node-1'], 1]);
+    await backUpNode(node, { file });
     await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW, signal }), reason);
     assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
   });
@@ -249,7 +301,7 @@ describe('backupStorage and restoreBackup', () => {
   test('can rename the cluster', async (t) => {
     const workspace = await Workspace.prepare(t);
     const running = await workspace.single(3);
-    await backUp(running.node, workspace.directory(1), workspace.at('backup'));
+    await backUpNode(running.node, { file: workspace.at('backup') });
     await workspace.stop(running);
     const directory = workspace.at('restored');
     await restoreBackup({ file: workspace.at('backup'), directory, ...NEW, clusterName: 'renamed' });
@@ -258,6 +310,21 @@ describe('backupStorage and restoreBackup', () => {
     await node.wait().state('leader');
   });
 });
+
+/** Builds a snapshot, whose chunks pass through `change` when it is next read. Returns the mock of that reader's `close`. */
+async function changeChunks(t: TestContext, node: KvNode, change: (chunk: Uint8Array) => Uint8Array) {
+  await node.raft.trigger().snapshot();
+  const { snapshotStore } = node.raft.runtime;
+  const reader = (await snapshotStore.latest()) ?? assert.fail();
+  const close = t.mock.fn(() => reader.close());
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of reader.chunks(0)) {
+      yield change(chunk);
+    }
+  }
+  t.mock.method(snapshotStore, 'latest', async () => ({ snapshot: reader.snapshot, chunks, close }), { times: 1 });
+  return close;
+}
 
 function isRejection(error: unknown): boolean {
   return error instanceof CorruptionError || error instanceof StorageError;

@@ -9,25 +9,17 @@ import { encodeRequest } from '../../src/codec/rpc/methods.ts';
 import { encodeRecovery } from '../../src/codec/session-bytes.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type RestoreOptions, restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import {
-  backUp,
-  compact,
-  type DiskNode,
-  type KvNode,
-  type Put,
-  startOnDisk,
-  Workspace,
-  write,
-} from './durable-cluster.ts';
+import { compact, type DiskNode, type KvNode, type Put, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 /** Backs up a node that has ten writes as the file `backup`, and stops it. */
 async function prepareBackup(t: TestContext): Promise<Workspace> {
   const workspace = await Workspace.prepare(t);
   const running = await workspace.single(10);
-  await backUp(running.node, workspace.directory(1), workspace.at('backup'));
+  await backUpNode(running.node, { file: workspace.at('backup') });
   await workspace.stop(running);
   return workspace;
 }
@@ -123,7 +115,7 @@ describe('after a recovery', () => {
       assert.equal(running.state().get('k'), 10);
       assert.ok(running.node.metrics().lastApplied.index > last.index, `the index of round ${round}`);
       assert.ok(running.node.metrics().lastApplied.term > last.term, `the term of round ${round}`);
-      await backUp(running.node, directory, workspace.at(`backup-${round}`));
+      await backUpNode(running.node, { file: workspace.at(`backup-${round}`) });
       await write(running.node, 20, 'lost');
       last = await writeOne(running.node);
       await workspace.stop(running);
@@ -190,7 +182,7 @@ describe('after a recovery', () => {
         const old = await start(workspace.directory(1));
         await old.node.bootstrap();
         await write(old.node, 10);
-        await backUp(old.node, workspace.directory(1), workspace.at('backup'));
+        await backUpNode(old.node, { file: workspace.at('backup') });
         await old.node.raft.shutdown();
         const directory = await restore(workspace, 'restored', { bumpIndex: 5000 });
         const failing = inject(t);
@@ -219,7 +211,7 @@ describe('bumpIndex', () => {
       await assert.rejects(restore(workspace, 'restored', { bumpIndex }), /^RangeError: bumpIndex \d+ must be above/);
     }
     const directory = await restore(workspace, 'restored', { bumpIndex: (systemClock.wallMs() + 60_000) * 1000 });
-    await backUp((await workspace.start(1, { directory })).node, directory, workspace.at('future'));
+    await backUpNode((await workspace.start(1, { directory })).node, { file: workspace.at('future') });
     await assert.rejects(restore(workspace, 'again', { file: workspace.at('future') }), /correct the clock/);
   });
 

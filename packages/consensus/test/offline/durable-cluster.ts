@@ -10,7 +10,6 @@ import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
 import type { ConsensusConfig } from '../../src/base/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { type BackupOptions, type BackupReport, backupStorage } from '../../src/offline/backup.ts';
 import { inspectStorage } from '../../src/offline/inspect.ts';
 import { addressOf, NodeCluster, REAL_TIME } from '../support/cluster.ts';
 
@@ -129,18 +128,6 @@ export async function compact(node: KvNode): Promise<void> {
   await node.wait().snapshot(lastApplied);
   await node.raft.trigger().purgeLog(lastApplied.index);
   await node.wait().purged(lastApplied);
-}
-
-/** Builds a snapshot, and returns the options with which a backup proves that it is current. */
-export async function snapshotForBackup(node: KvNode): Promise<Pick<BackupOptions, 'minIndex' | 'clusterId'>> {
-  const { lastApplied, clusterId } = node.metrics();
-  await node.raft.trigger().snapshot();
-  return { minIndex: lastApplied.index, clusterId };
-}
-
-/** Backs up everything that the node on `directory` has applied. */
-export async function backUp(node: KvNode, directory: string, file: string): Promise<BackupReport> {
-  return await backupStorage({ directory, file, ...(await snapshotForBackup(node)) });
 }
 
 /** Simulates a node that is killed right after it has stored a peer's snapshot, before its state and log change. */

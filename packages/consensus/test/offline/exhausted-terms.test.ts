@@ -4,10 +4,11 @@ import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts
 import { CorruptionError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, type Running, Workspace } from './durable-cluster.ts';
+import { type Running, Workspace } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;
 
@@ -15,7 +16,7 @@ const LAST_TERM = Number.MAX_SAFE_INTEGER;
 async function exhaustTerms(workspace: Workspace, isLogToo: boolean): Promise<void> {
   const running = await workspace.single(5);
   const { lastLogIndex } = running.node.metrics();
-  await backUp(running.node, workspace.directory(1), workspace.at('backup'));
+  await backUpNode(running.node, { file: workspace.at('backup') });
   await workspace.stop(running);
   const { logStore, close } = await openDurableStorage({ directory: workspace.directory(1) });
   await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'unused' });

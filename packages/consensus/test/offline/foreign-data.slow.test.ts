@@ -5,11 +5,11 @@ import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { openStateReader } from '../../../lmdb/src/index.ts';
-import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a node whose log has lost all its files', () => {
   test('fails to start, changes nothing, and has all its writes once the files are put back', async (t) => {
@@ -37,10 +37,6 @@ describe('a node whose log has lost all its files', () => {
     await assert.rejects(verifyStorage({ directory }), rejection);
     await rm(join(directory, 'log'), { recursive: true });
     await assert.rejects(verifyStorage({ directory }), rejection);
-    await assert.rejects(
-      backupStorage({ directory, file: workspace.at('backup'), minIndex: 1, clusterId: 'any' }),
-      rejection,
-    );
   });
 });
 
@@ -69,7 +65,7 @@ describe('a node with data that belongs to another log', () => {
     const old = await startOnDisk(workspace, 1, workspace.directory(1), oldState);
     await old.node.bootstrap();
     await write(old.node, 5);
-    await backUp(old.node, workspace.directory(1), file);
+    await backUpNode(old.node, { file });
     await write(old.node, 9);
     await old.node.shutdown();
     await restoreBackup({ file, directory: restored, nodeId: 1, address: addressOf(1) });

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  backupStorage,
+  type BackedUpNode,
+  type BackupOptions,
+  backUpNode,
   compareStorages,
   inspectBackup,
   inspectStorage,
@@ -20,6 +22,11 @@ const NO_FUNCTIONS = ['log', null, {}];
 
 const EVERYWHERE = { signal: [{}, null], onProgress: NO_FUNCTIONS, directroy: ['/tmp'] };
 
+function backUpSomeNode(options: BackupOptions): Promise<unknown> {
+  // Safe: the options and the file are checked before the node is used.
+  return backUpNode({} as BackedUpNode, options);
+}
+
 /** For each function: valid options, and invalid values for each of them. */
 const CASES: readonly (readonly [
   run: (options: never) => Promise<unknown>,
@@ -32,11 +39,7 @@ const CASES: readonly (readonly [
     { directory: NO_TEXTS, fromIndex: NO_COUNTS, toIndex: NO_COUNTS, limit: NO_COUNTS },
   ],
   [verifyStorage, { directory: '/nowhere' }, { directory: NO_TEXTS }],
-  [
-    backupStorage,
-    { directory: '/nowhere', file: '/nowhere', minIndex: 1, clusterId: 'a' },
-    { directory: NO_TEXTS, file: NO_TEXTS, minIndex: [undefined, ...NO_COUNTS], clusterId: NO_TEXTS },
-  ],
+  [backUpSomeNode, { file: '/nowhere/backup' }, { file: NO_TEXTS, directory: ['/nowhere'], minIndex: [0] }],
   [inspectBackup, { file: '/nowhere' }, { file: NO_TEXTS }],
   [
     restoreBackup,

@@ -11,8 +11,9 @@ import type { LogStore } from '../../src/base/ports/log-store.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX, logId } from '../../src/core/ids.ts';
 import { type RecoveryProblem, restoreBackup, verifyStorage } from '../../src/offline/index.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 const HARD_STATE = { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null };
 
@@ -90,7 +91,7 @@ class Fixture {
     const { directory } = this;
     const file = this.#workspace.at('backup');
     const node = await this.start();
-    await backUp(node, directory, file);
+    await backUpNode(node, { file });
     await node.raft.shutdown();
     await this.remove('.');
     await restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), bumpIndex: 5000 });

@@ -11,9 +11,10 @@ import { fillDirectory } from '../../src/adapters/storage/fill-directory.ts';
 import { FileSnapshotStore } from '../../src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../src/adapters/system/system-file-system.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, Workspace } from './durable-cluster.ts';
+import { Workspace } from './durable-cluster.ts';
 
 const STORES = ['snapshots', 'log'];
 
@@ -21,7 +22,7 @@ async function prepare(t: TestContext) {
   const workspace = await Workspace.prepare(t);
   const running = await workspace.single(5);
   const file = workspace.at('backup');
-  await backUp(running.node, workspace.directory(1), file);
+  await backUpNode(running.node, { file });
   await workspace.stop(running);
   const restore = (directory: string, signal?: AbortSignal) =>
     restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), signal });

@@ -1,24 +1,19 @@
 /** Scheduled backups and their retention. */
 
 import assert from 'node:assert/strict';
-import files, { cp, mkdir, readdir, readFile, rename, utimes, writeFile } from 'node:fs/promises';
+import files, { mkdir, readdir, readFile, rename, utimes, writeFile } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import timers from 'node:timers';
 import { until } from '../../../../test/support/until.ts';
-import { inspectBackup } from '../../src/offline/backup.ts';
-import {
-  type BackupIntoReport,
-  backupInto,
-  backupName,
-  newestMs,
-  selectExpired,
-} from '../../src/offline/backup-series.ts';
-import { inspectStorage } from '../../src/offline/inspect.ts';
-import { type BackedUpNode, type StartBackupsOptions, startBackups } from '../../src/offline/scheduled-backups.ts';
+import { FileSnapshotStore } from '../../src/adapters/storage/index.ts';
+import { type BackupContent, inspectBackup } from '../../src/offline/backup.ts';
+import { addToSeries, backupName, newestMs, selectExpired } from '../../src/offline/backup-series.ts';
+import { type BackedUpNode, backUpNode } from '../../src/offline/node-backup.ts';
+import { type StartBackupsOptions, startBackups } from '../../src/offline/scheduled-backups.ts';
 import { addressOf, SILENT } from '../support/cluster.ts';
-import { compact, type KvNode, snapshotForBackup, Workspace, write } from './durable-cluster.ts';
+import { type KvNode, Workspace, write } from './durable-cluster.ts';
 
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
@@ -64,12 +59,10 @@ test('up to three jumps of the date within the retention expire no backup early,
 test('keeps a backup that a slow clock has named for as long as an earlier backup is kept', async (t) => {
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
-  const source = { directory: workspace.directory(1), minIndex: 0, clusterId: node.metrics().clusterId };
   const folder = workspace.at('backups');
   const backUpAs = async (name: string): Promise<readonly string[]> => {
     await write(node, 1);
-    await node.raft.trigger().snapshot();
-    const { file, removed } = await backupInto({ ...source, folder, keepCount: 2 });
+    const { file, removed } = await addToSeries({ folder, keepCount: 2 }, (file) => backUpNode(node, { file }));
     await rename(file, join(folder, name));
     return removed;
   };
@@ -85,15 +78,14 @@ test('backs up a running node with its newest writes, and deletes the oldest bac
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
   await write(node, 7);
-  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
+  const folder = workspace.at('backups');
   await mkdir(folder);
   const old = [30, 20].map((days) => backupName(Date.now() - days * DAY_MS));
   for (const name of old) {
     await writeFile(join(folder, name), 'old');
   }
-  const sent = Promise.withResolvers<BackupIntoReport>();
+  const sent = Promise.withResolvers<BackupContent>();
   const stop = startBackups(node, {
-    directory,
     folder,
     keepCount: 2,
     send: async (report) => sent.resolve(report),
@@ -101,21 +93,42 @@ test('backs up a running node with its newest writes, and deletes the oldest bac
   const report = await sent.promise;
   stop();
   assert.equal(report.header.lastLogId.index, node.metrics().lastLogIndex);
-  assert.deepEqual(
-    [report.removed, (await readdir(folder)).filter((name) => name !== '.last-sent').length],
-    [[old[0]], 2],
-  );
+  const names = (await readdir(folder)).filter((name) => name !== '.last-sent');
+  assert.deepEqual(names.sort(), [old[1], basename(report.file)]);
   assert.deepEqual((await inspectBackup({ file: report.file })).header, report.header);
 });
 
-/**
- * Returns the first `count` delays of the scheduler, skipping each wait. No node runs, so there are no other timers.
- */
+interface Observation extends Pick<BackedUpNode, 'ensureLinearizable'> {
+  readonly onError: (message: string) => void;
+}
+
+/** Returns the node with another first step of a backup. `onError` gets the errors of the schedule, and none of the node. */
+function observe(node: KvNode, { ensureLinearizable, onError }: Observation): BackedUpNode {
+  const { raft, nodeId } = node;
+  const logger = { ...SILENT, error: (_fields: object, message: string) => onError(message) };
+  const runtime = override(raft.runtime, { env: override(raft.runtime.env, { logger }) });
+  return { nodeId, raft: override(raft, { runtime }), health: () => node.health(), ensureLinearizable };
+}
+
+function override<T extends object>(original: T, members: Partial<T>): T {
+  // The target is a copy, because a proxy cannot change what a frozen object has.
+  return new Proxy(
+    { ...original },
+    {
+      get(_target, name) {
+        const value = Reflect.get(name in members ? members : original, name);
+        return typeof value === 'function' ? value.bind(original) : value;
+      },
+    },
+  );
+}
+
+/** Returns the first `count` delays of the scheduler, skipping each wait. No node may run, because of its timers. */
 async function schedulerDelays(
   t: TestContext,
-  { count, snapshot, ...options }: StartBackupsOptions & { readonly count: number; snapshot(): Promise<null> },
+  node: BackedUpNode,
+  { count, ...options }: StartBackupsOptions & { readonly count: number },
 ): Promise<readonly number[]> {
-  const identity = { local: (await inspectStorage({ directory: options.directory })).identity };
   const pauses: number[] = [];
   const done = Promise.withResolvers<void>();
   const unref = t.mock.fn();
@@ -128,14 +141,6 @@ async function schedulerDelays(
     return undefined;
   });
   syncBuiltinESMExports();
-  const ignore = (): void => undefined;
-  const env = { nodeId: 1, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
-  const node: BackedUpNode = {
-    read: async () => null,
-    health: () => ({ ready: true, reasons: [] }),
-    metrics: () => ({ lastApplied: { index: 1 } }),
-    raft: { shutdownSignal: new AbortController().signal, runtime: { env, identity }, trigger: () => ({ snapshot }) },
-  };
   const stop = startBackups(node, options);
   await done.promise;
   stop();
@@ -148,12 +153,25 @@ async function schedulerDelays(
 test('retries a failed backup with exponential backoff, from one second up to an hour', async (t) => {
   const workspace = await Workspace.prepare(t);
   const running = await workspace.single(1);
-  await compact(running.node);
+  const { node } = running;
+  const { lastApplied } = node.metrics();
+  await node.raft.trigger().snapshot();
   await workspace.stop(running);
-  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
+  const snapshotStore = new FileSnapshotStore({ directory: join(workspace.directory(1), 'snapshots') });
+  await snapshotStore.open();
+  t.after(() => snapshotStore.close());
   let attempts = 0;
-  const snapshot = async (): Promise<null> => (++attempts <= 13 ? assert.fail('not yet') : null);
-  const pauses = await schedulerDelays(t, { directory, folder, snapshot, count: 15 });
+  const ensureLinearizable = async () => (++attempts <= 13 ? assert.fail('not yet') : lastApplied);
+  const { raft } = observe(node, { ensureLinearizable, onError: () => undefined });
+  const runtime = override(raft.runtime, { snapshotStore, assertRunning: () => undefined });
+  const likeRunning: BackedUpNode = {
+    nodeId: 1,
+    raft: override(raft, { runtime, shutdownSignal: t.signal }),
+    health: () => ({ ready: true, reasons: [] }),
+    ensureLinearizable,
+  };
+  const folder = workspace.at('backups');
+  const pauses = await schedulerDelays(t, likeRunning, { folder, count: 15 });
   const seconds = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600, 3600];
   assert.deepEqual([pauses.map((ms) => ms / 1000), attempts, (await readdir(folder)).length], [seconds, 14, 1]);
 });
@@ -162,24 +180,13 @@ test('retries a failed backup with exponential backoff, from one second up to an
 async function scheduled(t: TestContext) {
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
-  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
+  const folder = workspace.at('backups');
   const errors: string[] = [];
-  const logger = { ...SILENT, error: (_fields: object, message: string) => void errors.push(message) };
-  const snapshot = t.mock.fn(() => node.raft.trigger().snapshot());
-  const { shutdownSignal, runtime } = node.raft;
-  const logged: BackedUpNode = {
-    read: (query) => node.read(query),
-    health: () => node.health(),
-    metrics: () => node.metrics(),
-    raft: {
-      shutdownSignal,
-      runtime: { env: { nodeId: 1, logger }, identity: runtime.identity },
-      trigger: () => ({ snapshot }),
-    },
-  };
-  const start = (options: Partial<StartBackupsOptions>) => startBackups(logged, { directory, folder, ...options });
+  const confirm = t.mock.fn(() => node.ensureLinearizable());
+  const logged = observe(node, { ensureLinearizable: confirm, onError: (message) => void errors.push(message) });
+  const start = (options: Partial<StartBackupsOptions>) => startBackups(logged, { folder, ...options });
   const names = async () => (await readdir(folder).catch(() => [])).filter((name) => /^backup-\w+$/.test(name));
-  return { folder, errors, snapshot, start, names };
+  return { folder, errors, confirm, start, names };
 }
 
 test('retries a failed send with the same backup, so that new ones do not displace old ones', async (t) => {
@@ -205,7 +212,7 @@ for (const fault of ['never settles', 'always fails'] as const) {
     const calls: { readonly name: string; readonly signal: AbortSignal }[] = [];
     const sent: string[] = [];
     let isFaulty = true;
-    const send = async ({ file }: BackupIntoReport, signal: AbortSignal): Promise<void> => {
+    const send = async ({ file }: BackupContent, signal: AbortSignal): Promise<void> => {
       calls.push({ name: basename(file), signal });
       if (isFaulty) {
         await (fault === 'never settles' ? new Promise(() => undefined) : Promise.reject(new Error('refused')));
@@ -229,7 +236,7 @@ for (const fault of ['never settles', 'always fails'] as const) {
 test('does not abort a send that is as slow as the last successful one', async (t) => {
   const { start } = await scheduled(t);
   const aborted: boolean[] = [];
-  const send = async (_report: BackupIntoReport, signal: AbortSignal): Promise<void> => {
+  const send = async (_report: BackupContent, signal: AbortSignal): Promise<void> => {
     await timers.promises.setTimeout(1200);
     aborted.push(signal.aborted);
   };
@@ -240,8 +247,8 @@ test('does not abort a send that is as slow as the last successful one', async (
 
 test('sends a backup after a restart if it was not sent before, and only then', async (t) => {
   const { folder, start, names } = await scheduled(t);
-  const reports: BackupIntoReport[] = [];
-  const record = async (report: BackupIntoReport): Promise<void> => void reports.push(report);
+  const reports: BackupContent[] = [];
+  const record = async (report: BackupContent): Promise<void> => void reports.push(report);
   const stopFirst = start({ send: (report) => record(report).then(() => new Promise(() => undefined)) });
   await until(() => reports.length === 1);
   stopFirst();
@@ -256,7 +263,7 @@ test('sends a backup after a restart if it was not sent before, and only then', 
 });
 
 test('sends a backup although an older one cannot be deleted, and writes no further one early', async (t) => {
-  const { folder, errors, snapshot, start } = await scheduled(t);
+  const { folder, errors, confirm, start } = await scheduled(t);
   const undeletable = backupName(Date.now() - 30 * DAY_MS);
   await mkdir(folder);
   await writeFile(join(folder, undeletable), 'old');
@@ -273,19 +280,21 @@ test('sends a backup although an older one cannot be deleted, and writes no furt
   start({ keepCount: 1, send: async ({ file }) => void sent.push(basename(file)) });
   await until(() => sent.length === 1);
   assert.ok(errors.some((message) => message.includes(undeletable) && !message.includes('not sent')));
-  assert.deepEqual([sent.includes(undeletable), snapshot.mock.callCount()], [false, 1]);
+  assert.deepEqual([sent.includes(undeletable), confirm.mock.callCount()], [false, 1]);
 });
 
 test('reports a backup that hangs, and continues once it has ended', async (t) => {
-  const { errors, snapshot, start, names } = await scheduled(t);
+  const { errors, confirm, start, names } = await scheduled(t);
   const hang = Promise.withResolvers<never>();
-  snapshot.mock.mockImplementationOnce(() => hang.promise);
+  confirm.mock.mockImplementationOnce(() => hang.promise);
   start({ everyMs: 1000 });
   await until(() => errors.some((message) => message.includes('has not finished within 1000 ms')));
-  assert.equal(snapshot.mock.callCount(), 1);
+  assert.equal(confirm.mock.callCount(), 1);
   hang.reject(new Error('the disk has failed'));
   await until(async () => (await names()).length > 0);
 });
+
+const failToWrite = (): Promise<never> => Promise.reject(new Error('no backup'));
 
 test('removes abandoned partial files even if the backup fails, but keeps recent ones', async (t) => {
   const workspace = await Workspace.prepare(t);
@@ -298,25 +307,21 @@ test('removes abandoned partial files even if the backup fails, but keeps recent
       await utimes(join(folder, `${name}`), 0, 0);
     }
   }
-  await assert.rejects(
-    backupInto({ directory: workspace.at('nothing'), folder, minIndex: 1, clusterId: 'a' }),
-    /does not exist/,
-  );
+  await assert.rejects(addToSeries({ folder }, failToWrite), /no backup/);
   assert.deepEqual((await readdir(folder)).sort(), [backupName(0), written, other]);
 });
 
 test('rejects an interval below one second', async (t) => {
   const { node } = await (await Workspace.prepare(t)).single(1);
-  const options = { directory: 'data', folder: 'backups', everyMs: 0 };
+  const options = { folder: 'backups', everyMs: 0 };
   assert.throws(() => startBackups(node, options), /everyMs must be an integer of at least 1000, not 0/);
 });
 
 test('rejects a keepCount of 0', async (t) => {
   const { node } = await (await Workspace.prepare(t)).single(1);
-  const options = { directory: 'data', folder: 'backups', keepCount: 0, keepMs: DAY_MS };
+  const options = { folder: 'backups', keepCount: 0, keepMs: DAY_MS };
   const refusal = /keepCount must be a positive integer, not 0/;
   assert.throws(() => startBackups(node, options), refusal);
-  await assert.rejects(backupInto({ ...options, minIndex: 1, clusterId: 'a' }), refusal);
 });
 
 test('deletes no backup if the new one fails', async (t) => {
@@ -325,40 +330,26 @@ test('deletes no backup if the new one fails', async (t) => {
   await mkdir(folder);
   const old = backupName(0);
   await writeFile(join(folder, old), 'old');
-  await assert.rejects(
-    backupInto({ directory: workspace.at('nothing'), folder, keepCount: 1, minIndex: 1, clusterId: 'a' }),
-    /does not exist/,
-  );
+  await assert.rejects(addToSeries({ folder, keepCount: 1 }, failToWrite), /no backup/);
   assert.deepEqual(await readdir(folder), [old]);
 });
 
 test('creates the backup folder', async (t) => {
   const workspace = await Workspace.prepare(t);
-  const current = await snapshotForBackup((await workspace.single(1)).node);
+  const { node } = await workspace.single(1);
   const folder = workspace.at('not/there/yet');
-  await backupInto({ directory: workspace.directory(1), folder, ...current });
+  await addToSeries({ folder }, (file) => backUpNode(node, { file }));
   assert.equal((await readdir(folder)).length, 1);
 });
 
 /** Runs `startBackups` until it logs its first error, and checks that the folder is unchanged. Returns the message. */
-async function failedBackup(workspace: Workspace, node: KvNode, directory: string): Promise<string> {
+async function failedBackup(workspace: Workspace, node: KvNode): Promise<string> {
   const [folder, old] = [workspace.at('backups'), backupName(0)];
   await mkdir(folder);
   await writeFile(join(folder, old), 'old');
   const { promise, resolve } = Promise.withResolvers<string>();
-  const logger = { ...SILENT, error: (_fields: object, message: string) => resolve(message) };
-  const { raft, nodeId } = node;
-  const observed: BackedUpNode = {
-    read: (query) => node.read(query, { timeoutMs: 2000 }),
-    health: () => node.health(),
-    metrics: () => node.metrics(),
-    raft: {
-      shutdownSignal: raft.shutdownSignal,
-      runtime: { env: { nodeId, logger }, identity: raft.runtime.identity },
-      trigger: () => raft.trigger(),
-    },
-  };
-  const stop = startBackups(observed, { directory, folder, keepCount: 1 });
+  const ensureLinearizable = () => node.ensureLinearizable({ timeoutMs: 2000 });
+  const stop = startBackups(observe(node, { ensureLinearizable, onError: resolve }), { folder, keepCount: 1 });
   const message = await promise.finally(stop);
   assert.deepEqual(await readdir(folder), [old]);
   return message;
@@ -368,7 +359,7 @@ test('a partitioned node reports an error and deletes no backup', async (t) => {
   const workspace = await Workspace.prepare(t);
   const [, , { node }] = await workspace.three();
   workspace.hub.isolate(addressOf(3));
-  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^backup of node 3 failed: /);
+  assert.match(await failedBackup(workspace, node), /^backup of node 3 failed: /);
 });
 
 test('a removed node reports an error and deletes no backup', async (t) => {
@@ -376,29 +367,18 @@ test('a removed node reports an error and deletes no backup', async (t) => {
   const [leader, , { node }] = await workspace.three();
   await leader.node.removeMember(3);
   await node.wait().voterIds([1, 2]);
-  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^backup of node 3 failed: /);
+  assert.match(await failedBackup(workspace, node), /^backup of node 3 failed: /);
 });
 
 test('a node that is current but not ready reports an error and deletes no backup', async (t) => {
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
   node.raft.runtime.health.state('STATE_DIVERGED', 'its state differs');
-  assert.match(await failedBackup(workspace, node, workspace.directory(1)), /not ready: its state differs/);
+  assert.match(await failedBackup(workspace, node), /not ready: its state differs/);
 });
 
-test('a backup of an outdated copy of the directory is rejected', async (t) => {
-  const workspace = await Workspace.prepare(t);
-  const { node } = await workspace.single(1);
-  await node.raft.trigger().snapshot();
-  const filter = (path: string): boolean => !basename(path).startsWith('lock');
-  await cp(workspace.directory(1), workspace.at('copy'), { recursive: true, filter });
-  await write(node, 5);
-  assert.match(await failedBackup(workspace, node, workspace.at('copy')), /but the cluster has committed index \d+/);
-});
-
-test('a backup of a directory of another cluster is rejected', async (t) => {
-  const workspace = await Workspace.prepare(t);
-  await workspace.stop(await workspace.single(9, { directory: workspace.at('other') }));
-  const { node } = await workspace.single(1);
-  assert.match(await failedBackup(workspace, node, workspace.at('other')), /belongs to cluster/);
+test('rejects the option directory, and names the valid ones', async (t) => {
+  const { node } = await (await Workspace.prepare(t)).single(1);
+  const options = { directory: 'data', folder: 'backups' };
+  assert.throws(() => startBackups(node, options), /has no option 'directory'; valid options are folder, /);
 });

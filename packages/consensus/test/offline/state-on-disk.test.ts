@@ -3,12 +3,12 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { openStateReader } from '../../../lmdb/src/index.ts';
-import { backupStorage } from '../../src/offline/backup.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { compareStorages, recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('an on-disk state', () => {
   test('is inspected and verified, and is rebuilt from a backup', async (t) => {
@@ -19,7 +19,7 @@ describe('an on-disk state', () => {
     await write(first.node, 10);
     await compact(first.node);
     await write(first.node, 12);
-    await backUp(first.node, directory, file);
+    await backUpNode(first.node, { file });
     await first.node.shutdown();
     const content = await contentOf(directory);
     const { stateApplied, log } = await inspectStorage({ directory, openStateReader });
@@ -79,7 +79,5 @@ describe('an on-disk state', () => {
     await node.shutdown();
     await workspace.removeSnapshots(directory);
     assert.deepEqual((await verifyStorage({ directory, openStateReader })).issues, []);
-    const options = { directory, file: workspace.at('backup'), minIndex: 1, clusterId: node.metrics().clusterId };
-    await assert.rejects(backupStorage(options), /has no snapshot.*build a snapshot/);
   });
 });

@@ -11,11 +11,12 @@ import type { NodeId } from '../../src/core/ids.ts';
 import { msgpackCodec } from '../../src/data/msgpack-codec.ts';
 import { createNode, startNode } from '../../src/index.ts';
 import { handleOf } from '../../src/node/handles/node-handle.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, SILENT } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
-import { backUp, compact, type KvNode, type Put, Workspace, write } from './durable-cluster.ts';
+import { compact, type KvNode, type Put, Workspace, write } from './durable-cluster.ts';
 
 const PEERS = [1, 2, 3].map(addressOf);
 const PUT: Put = { key: 'later', value: 1 };
@@ -45,7 +46,7 @@ class Site {
     const [{ node }] = await workspace.three();
     await write(node, 1);
     await workspace.applied(node.metrics().lastLogIndex);
-    await backUp(node, workspace.directory(1), workspace.at('backup'));
+    await backUpNode(node, { file: workspace.at('backup') });
     return new Site(workspace);
   }
 

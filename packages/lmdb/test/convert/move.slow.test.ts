@@ -4,12 +4,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { ConsensusClient } from 'zlayer-consensus/client';
-import { backupStorage, inspectStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../test/support/until.ts';
 import { contentOf } from '../../../consensus/test/offline/durable-cluster.ts';
+import { saveSnapshotAsBackup } from '../../../consensus/test/offline/snapshot-as-backup.ts';
 import { convertStoppedCluster, type TableWriter } from '../../src/index.ts';
 import type { ShopNodeOptions } from './shop-node.ts';
 
@@ -215,7 +216,8 @@ test('a moved application keeps its keys, timers, effects, dead letters, clients
   assert.deepEqual(await contentOf(join(shop.root, 'memory-app')), original);
 
   const unconverted = join(shop.root, 'unconverted');
-  await shop.restore(await backupOfSnapshot(shop.directory('memory-app', 1)), unconverted);
+  await saveSnapshotAsBackup(shop.directory('memory-app', 1), `${unconverted}.backup`);
+  await shop.restore(`${unconverted}.backup`, unconverted);
   await assert.rejects(shop.start('lmdb-app', [1], { directory: unconverted }), /convertStoppedCluster/);
 
   await shop.restore(file, shop.directory('lmdb-app', 1));
@@ -292,10 +294,3 @@ test('a client that retries a committed request throughout the move gets the fir
   await shop.start('lmdb-apply', [1]);
   assert.deepEqual([await pending, await client.propose('window'), await client.propose('door')], [1, 2, 2]);
 });
-
-/** Backs up the snapshot of a stopped node, without converting it. */
-async function backupOfSnapshot(directory: string): Promise<string> {
-  const { clusterId } = (await inspectStorage({ directory })).identity;
-  const file = join(temporaryDirectory(), 'memory.backup');
-  return (await backupStorage({ directory, file, minIndex: 0, clusterId })).file;
-}

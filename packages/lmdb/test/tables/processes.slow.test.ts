@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { ConsensusClient } from 'zlayer-consensus/client';
-import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
@@ -70,8 +70,7 @@ class Deployment {
 
   async backUp(name: string): Promise<string> {
     const file = join(this.root, name);
-    const clusterId = await this.call(1, 'snapshot');
-    await backupStorage({ directory: join(this.root, 'node-1'), file, minIndex: 0, clusterId });
+    await this.call(1, 'backUp', file);
     return file;
   }
 

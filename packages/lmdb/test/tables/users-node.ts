@@ -1,6 +1,7 @@
 /** A node in a process of its own, which runs one of the releases of `processes.slow.test.ts`. */
 import { startNode } from 'zlayer-consensus';
 import type { AppHost } from 'zlayer-consensus/app';
+import { backUpNode } from 'zlayer-consensus/offline';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { release, users } from './users.ts';
 
@@ -40,12 +41,7 @@ const CALLS = {
     const byMail = node.requestVersion() > 1 ? await node.queries.byMail() : null;
     return { all, byMail, checksum: (await checksum?.())?.value };
   },
-  async snapshot() {
-    // A follower may not have applied the last write yet.
-    await node.ensureLinearizable();
-    await node.raft.trigger().snapshot();
-    return node.raft.runtime.identity.local.clusterId;
-  },
+  backUp: async (file: string) => void (await backUpNode(node, { file })),
 };
 
 export type UsersNodeCalls = typeof CALLS;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { backupStorage, inspectStorage, recoverQuorum } from 'zlayer-consensus/offline';
+import { recoverQuorum } from 'zlayer-consensus/offline';
 import type { Database } from '../../src/database/database.ts';
 import { createDatabaseFile } from '../../src/file/database-file.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
@@ -66,9 +66,6 @@ describe('the database file', () => {
     assert.ok(readFileSync(path).equals(readFileSync(join(directory, 'db'))));
     const snapshots = join(directory, 'snapshots');
     assert.ok(readdirSync(snapshots).every((name) => statSync(join(snapshots, name)).size < 10_000));
-    const { clusterId } = (await inspectStorage({ directory })).identity;
-    const backup = backupStorage({ directory, file: join(directory, 'backup'), minIndex: 1, clusterId });
-    await assert.rejects(backup, /zlayer-sqlite backup/);
   });
 
   test('is fetched again if it was removed or modified while the node was down', async (t) => {

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { pathProblem } from '../../../src/adapters/system/typed-path.ts';
 import { startNode } from '../../../src/index.ts';
-import { backupInto, startBackups } from '../../../src/offline/index.ts';
+import { startBackups } from '../../../src/offline/index.ts';
 
 const UNEXPANDED = [`\${DISK}`, '$DISK', '$disk', 'node-$ID', '$(POD_NAME)', '%APPDATA%', '{{disk}}'];
 
@@ -28,7 +28,6 @@ test('neither a node nor its backups create such a path', async (t) => {
   const options = { id: 1, address, peers: [address], initialState: () => ({}), apply: () => null };
   await assert.rejects(startNode({ ...options, directory: folder }), /not expanded/);
   await assert.rejects(startNode({ ...options, directory: '~/ledger' }), /begins with ~/);
-  await assert.rejects(backupInto({ directory: root, folder, minIndex: 1, clusterId: 'a' }), /not expanded/);
-  assert.throws(() => startBackups(Object({}), { directory: root, folder, keepCount: 1 }), /not expanded/);
+  assert.throws(() => startBackups(Object({}), { folder, keepCount: 1 }), /not expanded/);
   assert.deepEqual(readdirSync(root), []);
 });
