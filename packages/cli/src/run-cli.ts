@@ -2,7 +2,7 @@
 
 import { CommanderError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
-import { ResponseError } from './cluster-client.ts';
+import { ResponseError } from 'zlayer-consensus/toolkit';
 import { Context, EXIT_CODES, type Terminal } from './context.ts';
 import { UsageError } from './options.ts';
 import { createProgram } from './program.ts';
