@@ -53,7 +53,7 @@ describe('the command line', () => {
     assert.equal(same.code, 0, same.lines.join('\n'));
     assert.equal(same.lines[0]?.replace(directories[0], ''), same.lines[1]?.replace(directories[1], ''));
     const backup = newPath(t);
-    const written = await runInOtherProcess('backup', directories[0], '--to', backup);
+    const written = await runInOtherProcess('backup', directories[0], '--to', backup, '--force');
     assert.deepEqual(written, { code: 0, lines: [`backed up ${directories[0]} to ${backup}`] });
     assert.equal((await run('restore', backup, '--to', directories[0])).code, 1);
     await first.transaction(() => undefined);
@@ -98,6 +98,9 @@ describe('the command line', () => {
       ['look', path],
       ['verify', path, '--to', path],
       ['backup', path],
+      ['backup', '--to', `${path}-backup`],
+      ['backup', path, '--url', '127.0.0.1:1', '--to', `${path}-backup`],
+      ['backup', '--url', '127.0.0.1:1', '--ca', path, '--to', `${path}-backup`],
       ['backup', path, path, '--to', `${path}-backup`],
     ]) {
       assert.equal((await run(...args)).code, 64, args.join(' '));

@@ -1,17 +1,16 @@
 /** The commands of `zlayer-sqlite`. */
 
-import { statSync } from 'node:fs';
-import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
 import { escapeControls, isError, splitList } from 'zlayer-consensus/toolkit';
 import { isCorruption } from '../sql/errors.ts';
 import { parsePath, parsePositive } from './arguments.ts';
-import { addBackupCommands } from './backup-commands.ts';
-import { backupFile, restoreFile } from './offline/backup-restore.ts';
-import { findDifferences, type Inspection, inspectFile } from './offline/inspect-file.ts';
+import { addBackupCommand } from './backup-command.ts';
+import { restoreFile } from './offline/backup-restore.ts';
+import { fileOf, findDifferences, type Inspection, inspectFile } from './offline/inspect-file.ts';
 import { addServeCommand } from './serve.ts';
 import { runShell, type ShellOptions } from './shell/shell.ts';
+import { addStoreCommands } from './store-commands.ts';
 
 /** The exit codes, which are the same as for the `zlayer-consensus` command. */
 const EXIT_CODES = { ok: 0, failed: 1, corrupt: 2, usage: 64 } as const;
@@ -20,7 +19,7 @@ type ExitCode = (typeof EXIT_CODES)[keyof typeof EXIT_CODES];
 type Print = (line: string) => void;
 
 const HELP_FOOTER = `
-A database is the data directory of a node, which may be running, or a backup file.
+A database is the data directory of a node, or a backup file. For verify and compare, the node may be running.
 Exit codes: 0 on success, 1 if the command failed, 2 if corruption or a difference was found, 64 for a usage error.`;
 
 /** Runs one command and resolves with its exit code. The shell of `sql` writes its errors to standard error itself. */
@@ -65,14 +64,7 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
     .command('compare <databases...>')
     .description('check that databases in the same state have identical pages')
     .action((paths: string[]) => setExitCode(compare(paths.map(inspectDatabase), print, printError)));
-  program
-    .command('backup <database>')
-    .description('copy a database to a new file')
-    .requiredOption('--to <file>', 'the file to create', parsePath)
-    .action(async (path: string, { to }: { to: string }) => {
-      await backupFile(fileOf(path), to);
-      print(`backed up ${path} to ${to}`);
-    });
+  addBackupCommand(program, print);
   program
     .command('restore <file>')
     .description('initialize a new cluster from any SQLite database; run it on every node before starting the first')
@@ -82,7 +74,7 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
       await restoreFile(path, to, bumpIndex);
       print(`restored ${path} to ${to}`);
     });
-  addBackupCommands(program, print);
+  addStoreCommands(program, print);
   program
     .command('sql <urls> [script]')
     .description('run SQL on a node with the option `remote`: the script, standard input, or an interactive shell')
@@ -137,8 +129,4 @@ function describe({ path, batchId, pageCount, checksums, problems }: Inspection)
 
 function inspectDatabase(path: string): Inspection {
   return { ...inspectFile(fileOf(path)), path };
-}
-
-function fileOf(path: string): string {
-  return statSync(path).isDirectory() ? join(path, 'db') : path;
 }

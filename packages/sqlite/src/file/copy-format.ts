@@ -6,6 +6,9 @@ import { SnapshotError } from 'zlayer-consensus';
 import { CHECKSUM_BYTES, type Checksum, PageChecksums, pagesOf } from './page-checksums.ts';
 import { HEADER_BYTES, readPageBytes, readUsedPages } from './page-layout.ts';
 
+/** The name under which the action `backup` of a node sends this format. */
+export const COPY_FORMAT = 'zlayer-sqlite/1';
+
 /** Returns the last chunk of a copy. */
 export function encodeCopyEnd(checksum: Checksum): Uint8Array {
   return Uint8Array.from(Buffer.from(checksum, 'hex'));

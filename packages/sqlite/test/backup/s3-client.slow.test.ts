@@ -13,7 +13,7 @@ import { until } from '../../../../test/support/until.ts';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { s3Store } from '../../src/backup/s3.ts';
 import type { BackupStore } from '../../src/backup/store.ts';
-import { openStore } from '../../src/cli/backup-commands.ts';
+import { openStore } from '../../src/cli/store-commands.ts';
 import { SYSTEM_TIME } from '../../src/system/pause.ts';
 import { newPath } from '../support/replica.ts';
 import { S3_ENVIRONMENT } from './seaweedfs.ts';

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, renameSync, rmSync } from 'node:fs';
+import { copyFileSync, globSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { GroupClient } from 'zlayer-groups';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../test/support/until.ts';
+import { runCli } from '../../src/cli/run-cli.ts';
 import { sql } from '../../src/index.ts';
 import { type DatabaseState, encodeBatchEntry } from '../../src/replica/batch-entry.ts';
 import { encodeEnvelope } from '../../src/replica/envelope.ts';
@@ -48,6 +49,17 @@ test("a tenant's backup is a SQLite file, from which every replica is restored",
     assert.deepEqual(await database.read(textsOf), [LARGE, '1', '2', '3']);
     assert.ok(database.position > position);
   }
+});
+
+test('zlayer-sqlite backup refuses the file of a tenant on a running host, and names the command for groups', async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  await insert(await shops.open(1, 'a'), 'text');
+  const [path = ''] = globSync(join(shops.root, '**', 'db'));
+  const to = join(temporaryDirectory(), 'copy.db');
+  const lines: string[] = [];
+  assert.equal(await runCli(['backup', path, '--to', to], (line) => lines.push(line)), 1);
+  assert.match(lines.join(), /is in use, .*zlayer-consensus groups backup/);
 });
 
 test('a forced backup of the last replica has the entries that it has not applied', async (t) => {

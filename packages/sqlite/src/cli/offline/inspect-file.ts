@@ -4,6 +4,7 @@
  */
 import * as nodeFs from 'node:fs';
 import { devNull } from 'node:os';
+import { join } from 'node:path';
 import type { SQLOutputValue } from 'node:sqlite';
 import { fileExists, isWritable } from 'zlayer-consensus/toolkit';
 import { OpenFiles } from '../../file/open-files.ts';
@@ -27,6 +28,11 @@ export interface Inspection {
   readonly checksums: PageChecksums;
   /** Damaged pages, and the problems reported by SQLite's integrity and foreign key checks. */
   readonly problems: readonly string[];
+}
+
+/** Returns the database file that a data directory has, or the path itself if it is a file. */
+export function fileOf(path: string): string {
+  return nodeFs.statSync(path).isDirectory() ? join(path, 'db') : path;
 }
 
 /** Checks a file's integrity, which reads all of it twice. A running node cannot checkpoint in the meantime. */

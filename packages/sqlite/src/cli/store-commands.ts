@@ -22,7 +22,7 @@ const ENDPOINT_HELP = "the URL of an S3-compatible store other than Amazon's";
 const METADATA_DISABLED = 'AWS_EC2_METADATA_DISABLED';
 const PROGRESS_INTERVAL_MS = 1000;
 
-export function addBackupCommands(program: Command, print: (line: string) => void): void {
+export function addStoreCommands(program: Command, print: (line: string) => void): void {
   program
     .command('history')
     .description('list the periods that can be restored from a continuous backup')
