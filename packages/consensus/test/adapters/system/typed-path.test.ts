@@ -21,6 +21,24 @@ test('a name with a variable or a comment is a mistake, unless it exists', (t) =
   }
 });
 
+test('a colon begins a URL only after the scheme of a database, or before a slash', () => {
+  const times = ['orders-2027-01-09T02:30:00+00:00', 'orders-02:30/full', 'Sat.02:30', 'nightly:orders'];
+  for (const path of [...times, 'localhost:9000', 'node-1.internal:9000/data', './file:a']) {
+    assert.equal(pathProblem(path), null, path);
+  }
+  const ofDatabases = [
+    'file:a.db',
+    'FILE:./a.db',
+    'sqlite:a.db',
+    'sqlite3:a.db',
+    'sqlite::memory:',
+    'jdbc:sqlite:a.db',
+  ];
+  for (const path of [...ofDatabases, 'https://host/a', 'gs://bucket', 'libsql://host', 'host:/backups']) {
+    assert.match(String(pathProblem(path)), /begins like a URL/, path);
+  }
+});
+
 test('neither a node nor its backups create such a path', async (t) => {
   const root = temporaryDirectory(t);
   const folder = join(root, '$DISK', 'ledger');
