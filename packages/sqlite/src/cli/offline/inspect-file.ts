@@ -11,6 +11,7 @@ import { OpenFiles } from '../../file/open-files.ts';
 import { type Checksum, PageChecksums } from '../../file/page-checksums.ts';
 import { PageReader } from '../../file/page-reader.ts';
 import { openReadOnlyFile, type ReadOnlyFile } from '../../file/read-only-file.ts';
+import { findBrokenSeal } from '../../file/seal.ts';
 import { hasSameContent, type Page, scanWal, type WalEnd } from '../../file/wal-format.ts';
 import { NO_BATCH_ID } from '../../replica/position.ts';
 import { NodeMetadata } from '../../replica/state-machine/node-metadata.ts';
@@ -84,6 +85,7 @@ export class FileView {
   readonly #files: OpenFiles;
   readonly #file: ReadOnlyFile;
   readonly #pages: PageReader;
+  readonly #brokenSeal: string | null;
   /**
    * True if SQLite can write the WAL index, and so has rebuilt it if necessary. On a read-only volume, the index may be
    * missing, or be left over from a crash.
@@ -97,6 +99,7 @@ export class FileView {
   constructor(givenPath: string) {
     // SQLite keeps the WAL beside the target of a symbolic link.
     const path = nodeFs.realpathSync(givenPath);
+    this.#brokenSeal = findBrokenSeal(path);
     // This creates the WAL and its index if they do not exist, and the folder is writable.
     this.#file = openReadOnlyFile(path);
     if (this.#file.hasLocks && this.get('PRAGMA journal_mode') !== 'wal') {
@@ -106,7 +109,9 @@ export class FileView {
     this.#hasCurrentIndex = isWritable(`${path}-shm`);
     const files = new OpenFiles(path, READING);
     const end = this.#beginRead(files);
-    this.pageCount = end.pageCount > 0 ? end.pageCount : files.databaseBytes() / this.pageBytes;
+    // The seal of a backup follows its last page.
+    const wholePageCount = Math.floor(files.databaseBytes() / this.pageBytes);
+    this.pageCount = end.pageCount > 0 ? end.pageCount : wholePageCount;
     this.#pages = new PageReader(files, this.pageBytes);
     this.#pages.indexWal(0, end.frameCount);
     this.#path = path;
@@ -126,9 +131,12 @@ export class FileView {
 
   /**
    * Checks the hashes `found`, computed from this view's pages, against the checksum or hashes that the node has saved.
-   * Returns a description of the damage. Returns null if they match, or if the file is not in the directory of a node.
+   * A backup is checked against its seal. Returns a description of the damage, or null if none is found.
    */
   findDamage(found: PageChecksums): string | null {
+    if (this.#brokenSeal !== null) {
+      return this.#brokenSeal;
+    }
     const expected = this.#savedChecksum();
     if (expected !== null) {
       return found.checksum === expected
