@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { describe, type TestContext, test } from 'node:test';
 import { startNode } from 'zlayer-consensus';
 import { backUpNode } from 'zlayer-consensus/offline';
@@ -140,8 +140,10 @@ describe('backup and restore', () => {
     };
 
     const { logId } = await leader.node.clientWrite('newest');
-    const { header, removed } = JSON.parse((await runCommand([...backup, ...follower.connection, '--json'])).output);
+    const { file, header, removed } = JSON.parse((await runCommand([...backup, ...follower.connection, '--json'])).output);
     assert.deepEqual([header.lastLogId, removed], [logId, [old]]);
+    // The next backup would have the same name within this second.
+    await rename(file, `${folder}/${old}`);
 
     follower.node.raft.runtime.health.state('STATE_DIVERGED', 'its state differs');
     await assertFails(follower.connection, /not ready: its state differs/);

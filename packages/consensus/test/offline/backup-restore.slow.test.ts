@@ -150,6 +150,14 @@ describe('backUpNode and restoreBackup', () => {
     assert.ok(header.lastLogId.index >= logId.index);
   });
 
+  test('wait for the election of a node that has just started', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    await workspace.stop(await workspace.single(3));
+    const { node } = await workspace.start(1);
+    assert.equal(node.health().ready, false);
+    await backUpNode(node, { file: workspace.at('backup') });
+  });
+
   test('refuse a removed node, and name no flag of the command line', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [leader, , { node }] = await workspace.three();

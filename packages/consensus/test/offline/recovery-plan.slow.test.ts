@@ -90,9 +90,9 @@ class Fixture {
   async restore(): Promise<void> {
     const { directory } = this;
     const file = this.#workspace.at('backup');
-    const node = await this.start();
+    const [node, peer] = [await this.start(), await this.start(2)];
     await backUpNode(node, { file });
-    await node.raft.shutdown();
+    await Promise.all([node.raft.shutdown(), peer.raft.shutdown()]);
     await this.remove('.');
     await restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), bumpIndex: 5000 });
   }
