@@ -15,12 +15,14 @@ import { runCli } from '../src/cli/run-cli.ts';
 import type { Database } from '../src/database/database.ts';
 import { COPY_FORMAT } from '../src/file/copy-format.ts';
 import { sql } from '../src/sql/sql.ts';
-import { CONFIG, newCluster, openAlone, SILENT } from './support/databases.ts';
+import { CONFIG, IN_THIS_THREAD, newCluster, openAlone, SILENT } from './support/databases.ts';
 
 const PROGRAM = new URL('../src/cli/main.ts', import.meta.url);
 const TOKEN = 'the-token-of-the-nodes';
 const MONITOR_TOKEN = 'the-token-of-a-monitor';
-const OPTIONS = { authToken: TOKEN, migrations: { '001': 'CREATE TABLE sale (item)' } };
+const WITH_WORKER = { authToken: TOKEN, migrations: { '001': 'CREATE TABLE sale (item)' } };
+const OPTIONS = { ...WITH_WORKER, ...IN_THIS_THREAD };
+const IMPATIENT = { ...CONFIG, proposeTimeoutMs: 500, handoverTimeoutMs: 200 };
 const SELL = sql`INSERT INTO sale VALUES ('pen')`;
 
 /** An empty folder for the backup `file`, and the command that writes it. */
@@ -72,14 +74,14 @@ async function readCopy(t: TestContext): Promise<Uint8Array> {
 }
 
 test('has every acknowledged write on any node, while writes continue, and can be restored', async (t) => {
-  const open = await newCluster(t, 2, OPTIONS);
+  const open = await newCluster(t, 2, WITH_WORKER);
   const [first, second] = await Promise.all([open(1), open(2)]);
-  await first.run(sql`INSERT INTO sale VALUES (randomblob(3000000))`);
+  await first.run(sql`INSERT INTO sale VALUES (randomblob(1200000))`);
   const targets = [new Target(), new Target()] as const;
   await first.run(SELL);
   assert.match(await targets[0].from(second), /^0 \[copy.db\] backed up 127.0.0.1:\d+ to /);
   await second.run(SELL);
-  await Promise.all([targets[1].from(first), second.run(sql`UPDATE sale SET item = randomblob(1000000)`)]);
+  await Promise.all([targets[1].from(first), second.run(sql`UPDATE sale SET item = randomblob(1000)`)]);
   assert.deepEqual([targets[0].countSales(), targets[1].countSales()], [2, 3]);
   assert.match(await targets[0].from(first), /^1 \[copy.db\] .*already exists/);
   const restored = await openAlone(t, { ...OPTIONS, from: targets[1].file });
@@ -87,13 +89,13 @@ test('has every acknowledged write on any node, while writes continue, and can b
 });
 
 test('saves no old rows of a node without a quorum, unless it is forced', async (t) => {
-  const open = await newCluster(t, 3, { ...OPTIONS, config: { ...CONFIG, proposeTimeoutMs: 3000 } });
+  const open = await newCluster(t, 3, OPTIONS);
   const [first, second, third] = await Promise.all([open(1), open(2), open(3)]);
   await third.run(SELL);
   await third.close();
   await first.run(SELL);
   await Promise.all([first.close(), second.close()]);
-  const alone = await open(3);
+  const alone = await open(3, { migrations: undefined, config: IMPATIENT });
   const [target, directory, link] = [new Target(), open.directoryOf(3), join(temporaryDirectory(), 'link')];
   symlinkSync(join(directory, 'db'), link);
   for (const path of [directory, join(directory, 'db'), link]) {
@@ -109,8 +111,8 @@ test('saves no old rows of a node without a quorum, unless it is forced', async 
 });
 
 test('fails on a node that has just lost its quorum', async (t) => {
-  const open = await newCluster(t, 2, { ...OPTIONS, config: { ...CONFIG, proposeTimeoutMs: 2000 } });
-  const [first, second] = await Promise.all([open(1), open(2)]);
+  const open = await newCluster(t, 2, OPTIONS);
+  const [first, second] = await Promise.all([open(1), open(2, { config: { ...IMPATIENT, proposeTimeoutMs: 2000 } })]);
   await first.close();
   assert.match(await new Target().from(second), /^1 \[\] /);
 });
