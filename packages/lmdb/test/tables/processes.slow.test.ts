@@ -51,9 +51,9 @@ class Deployment {
     await Promise.all(ids.map(async (id) => await (await this.launch(id, release, more)).nextMessage()));
   }
 
-  async call<Name extends keyof UsersNodeCalls>(id: number, name: Name) {
+  async call<Name extends keyof UsersNodeCalls>(id: number, name: Name, file = '') {
     const node = this.#nodes.get(id) ?? assert.fail();
-    node.send(name);
+    node.send([name, file]);
     return (await node.nextMessage<{ value: Awaited<ReturnType<UsersNodeCalls[Name]>> }>()).value;
   }
 

@@ -46,5 +46,7 @@ const CALLS = {
 
 export type UsersNodeCalls = typeof CALLS;
 
-process.on('message', async (call: keyof UsersNodeCalls) => process.send?.({ value: await CALLS[call]() }));
+process.on('message', async ([call, file]: [keyof UsersNodeCalls, string]) => {
+  process.send?.({ value: await CALLS[call](file) });
+});
 process.send?.({});
