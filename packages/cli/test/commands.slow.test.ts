@@ -140,7 +140,9 @@ describe('backup and restore', () => {
     };
 
     const { logId } = await leader.node.clientWrite('newest');
-    const { file, header, removed } = JSON.parse((await runCommand([...backup, ...follower.connection, '--json'])).output);
+    const { file, header, removed } = JSON.parse(
+      (await runCommand([...backup, ...follower.connection, '--json'])).output,
+    );
     assert.deepEqual([header.lastLogId, removed], [logId, [old]]);
     // The next backup would have the same name within this second.
     await rename(file, `${folder}/${old}`);
