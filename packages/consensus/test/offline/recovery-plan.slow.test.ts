@@ -11,8 +11,9 @@ import type { LogStore } from '../../src/base/ports/log-store.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX, logId } from '../../src/core/ids.ts';
 import { type RecoveryProblem, restoreBackup, verifyStorage } from '../../src/offline/index.ts';
+import { backUpNode } from '../../src/offline/node-backup.ts';
 import { addressOf } from '../support/cluster.ts';
-import { backUp, compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 const HARD_STATE = { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null };
 
@@ -89,9 +90,9 @@ class Fixture {
   async restore(): Promise<void> {
     const { directory } = this;
     const file = this.#workspace.at('backup');
-    const node = await this.start();
-    await backUp(node, directory, file);
-    await node.raft.shutdown();
+    const [node, peer] = [await this.start(), await this.start(2)];
+    await backUpNode(node, { file });
+    await Promise.all([node.raft.shutdown(), peer.raft.shutdown()]);
     await this.remove('.');
     await restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), bumpIndex: 5000 });
   }

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { pathProblem } from '../../../src/adapters/system/typed-path.ts';
 import { startNode } from '../../../src/index.ts';
-import { backupInto, startBackups } from '../../../src/offline/index.ts';
+import { startBackups } from '../../../src/offline/index.ts';
 
 const UNEXPANDED = [`\${DISK}`, '$DISK', '$disk', 'node-$ID', '$(POD_NAME)', '%APPDATA%', '{{disk}}'];
 
@@ -21,6 +21,24 @@ test('a name with a variable or a comment is a mistake, unless it exists', (t) =
   }
 });
 
+test('a colon begins a URL only after the scheme of a database, or before a slash', () => {
+  const times = ['orders-2027-01-09T02:30:00+00:00', 'orders-02:30/full', 'Sat.02:30', 'nightly:orders'];
+  for (const path of [...times, 'localhost:9000', 'node-1.internal:9000/data', './file:a']) {
+    assert.equal(pathProblem(path), null, path);
+  }
+  const ofDatabases = [
+    'file:a.db',
+    'FILE:./a.db',
+    'sqlite:a.db',
+    'sqlite3:a.db',
+    'sqlite::memory:',
+    'jdbc:sqlite:a.db',
+  ];
+  for (const path of [...ofDatabases, 'https://host/a', 'gs://bucket', 'libsql://host', 'host:/backups']) {
+    assert.match(String(pathProblem(path)), /begins like a URL/, path);
+  }
+});
+
 test('neither a node nor its backups create such a path', async (t) => {
   const root = temporaryDirectory(t);
   const folder = join(root, '$DISK', 'ledger');
@@ -28,7 +46,6 @@ test('neither a node nor its backups create such a path', async (t) => {
   const options = { id: 1, address, peers: [address], initialState: () => ({}), apply: () => null };
   await assert.rejects(startNode({ ...options, directory: folder }), /not expanded/);
   await assert.rejects(startNode({ ...options, directory: '~/ledger' }), /begins with ~/);
-  await assert.rejects(backupInto({ directory: root, folder, minIndex: 1, clusterId: 'a' }), /not expanded/);
-  assert.throws(() => startBackups(Object({}), { directory: root, folder, keepCount: 1 }), /not expanded/);
+  assert.throws(() => startBackups(Object({}), { folder, keepCount: 1 }), /not expanded/);
   assert.deepEqual(readdirSync(root), []);
 });
