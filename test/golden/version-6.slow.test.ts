@@ -1,5 +1,4 @@
 /** Data of cluster version 6 keeps its results, and gets the newest version before its first new request. */
-
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -223,7 +223,10 @@ describe('backup', () => {
     const { as } = await startAppCluster(t, 1);
     const status = JSON.parse((await runCommand(['status', '--json', ...as('monitor')])).output);
     assert.equal(status.clusterVersion, PROTOCOL_MAX);
-    assert.match((await runCommand(['status', ...as('monitor')])).output, new RegExp(`^cluster version ${PROTOCOL_MAX}$`, 'm'));
+    assert.match(
+      (await runCommand(['status', ...as('monitor')])).output,
+      new RegExp(`^cluster version ${PROTOCOL_MAX}$`, 'm'),
+    );
   });
 });
 

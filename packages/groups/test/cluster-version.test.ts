@@ -1,5 +1,4 @@
 /** When the log of a group gets a cluster version. */
-
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';

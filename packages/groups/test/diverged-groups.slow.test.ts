@@ -1,5 +1,4 @@
 /** Replicas whose states differ are fenced, listed, and replaced only by an operator. */
-
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CorruptionError, ProtocolError } from 'zlayer-consensus';
