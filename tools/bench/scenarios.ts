@@ -3,9 +3,11 @@
 import { UsageError } from '../shared/command.ts';
 import { etcd } from './packages/etcd.ts';
 import { follow } from './packages/follow.ts';
+import { ledger } from './packages/ledger.ts';
 import { scale } from './packages/scale.ts';
 import { sqliteLarge } from './packages/sqlite-large.ts';
 import { sqlitePostgresql } from './packages/sqlite-postgresql.ts';
+import { tables } from './packages/tables.ts';
 import { views } from './packages/views.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
 import { overload } from './scenarios/overload.ts';
@@ -23,6 +25,8 @@ export const SCENARIOS: readonly Scenario[] = [
   overload,
   watches,
   peers,
+  ledger,
+  tables,
   etcd,
   follow,
   scale,

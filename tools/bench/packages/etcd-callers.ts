@@ -23,7 +23,7 @@ const COMPARE_MOD = 2;
 const keyOf = (number: number): string => `key ${number % KEYS}`;
 
 /** A minimal gRPC client that uses the members round-robin, as etcd's own client does. */
-export function grpcCaller(addresses: readonly string[]): Caller {
+export function grpcCaller(addresses: readonly string[], putValue: Buffer = VALUE): Caller {
   const sessions = addresses.map((address) => connect(`http://${address}`));
   const method = (name: string, requestFor: (key: Buffer) => object) => {
     const messages = Array.from({ length: KEYS }, (_, number) => {
@@ -42,7 +42,7 @@ export function grpcCaller(addresses: readonly string[]): Caller {
     success: [{ requestPut: { key, value: VALUE } }],
   });
   return {
-    put: method('Put', (key) => ({ key, value: VALUE })),
+    put: method('Put', (key) => ({ key, value: putValue })),
     get: method('Range', (key) => ({ key })),
     swap: method('Txn', swapOf),
     kubernetesSwap: method('Txn', (key) => ({ ...swapOf(key), failure: [{ requestRange: { key } }] })),

@@ -2,7 +2,7 @@
 import { Cluster, OWN_PROGRAM, type Program } from '../../../packages/etcd/test/support/cluster.ts';
 import { makeScratch } from '../support/disk.ts';
 import type { Figure } from '../support/figure.ts';
-import { type LoadOptions, runLoad } from '../support/load.ts';
+import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 import { chosenCases, chosenLevels, compareLoads, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 import { grpcCaller, KEYS, keysCaller } from './etcd-callers.ts';
 
@@ -41,11 +41,7 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   ] as const)) {
     const runners = contenders.map(({ name, cluster, caller }) => ({
       name,
-      async run(load: LoadOptions) {
-        const beforeUs = await cpuUsOf(cluster);
-        const result = await runLoad(() => caller[operation](calls++), load);
-        return { ...result, cpuUs: (await cpuUsOf(cluster)) - beforeUs };
-      },
+      run: (load: LoadOptions) => loadMembers(cluster, () => caller[operation](calls++), load),
     }));
     for (const { run } of settings.isQuick ? [] : runners) {
       await run(WARM_UP);
@@ -54,6 +50,17 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
       yield* await compareLoads(settings, { name: operation, inFlight }, runners);
     }
   }
+}
+
+/** Runs a load in this process. The result has the CPU time of the members. */
+export async function loadMembers(
+  cluster: Cluster,
+  call: () => Promise<unknown>,
+  load: LoadOptions,
+): Promise<LoadResult> {
+  const beforeUs = await cpuUsOf(cluster);
+  const result = await runLoad(call, load);
+  return { ...result, cpuUs: (await cpuUsOf(cluster)) - beforeUs };
 }
 
 /** Returns the total CPU time of all members so far. */

@@ -1,109 +1,89 @@
-/** The transfer of a ledger, on each store of typed commands. `go/ledger.go` does the same work. */
-import { join } from 'node:path';
-import { type App, appBuilder, type Command, reject } from 'zlayer-consensus/app';
-import { lmdbApp, type StateReadTransaction, type StateTransaction, table, tableBuilder } from 'zlayer-consensus-lmdb';
+/** What the ledgers of all systems share, and one in memory with the rows of `examples/ledger`. See also `go/ledger.go`. */
+import { randomUUID } from 'node:crypto';
+import { appBuilder, reject } from 'zlayer-consensus/app';
 import { z } from 'zod';
 
-interface Account {
-  id: string;
-  cents: number;
+export interface LedgerSize {
+  readonly accounts: number;
+  /** The number of entries that each account starts with. */
+  readonly entries: number;
 }
 
-export const ACCOUNT_IDS: readonly string[] = Array.from({ length: 1000 }, (_, number) => `account-${number}`);
+export interface Account {
+  id: string;
+  email: string;
+  cents: number;
+  entryCount: number;
+}
 
-const FIRST_CENTS = 1e9;
-const NO_ACCOUNT = { code: 'NO_ACCOUNT' } as const;
-const INSUFFICIENT_FUNDS = { code: 'INSUFFICIENT_FUNDS' } as const;
+export interface Entry {
+  account: string;
+  number: number;
+  atMs: number;
+  cents: number;
+  balance: number;
+  reference: string;
+}
 
-/** Once that many keys are stored, each new one evicts the oldest, so the state stops growing. */
-const maxKeys = 50_000;
+interface Transfers {
+  transfer(input: z.input<typeof TRANSFER>, options: { idempotencyKey: string }): Promise<{ readonly ok: boolean }>;
+}
+
+export const SMALL_LEDGER: LedgerSize = { accounts: 1000, entries: 0 };
+export const FIRST_CENTS = 1e9;
+
+/** Once that many idempotency keys are stored, each new one evicts the oldest. */
+export const MAX_KEYS = 50_000;
 
 const name = z.string().min(1).max(100);
-const input = z.object({ from: name, to: name, cents: z.int().min(1).max(1e9) });
+const TRANSFER = z.object({ from: name, to: name, cents: z.int().min(1).max(1e9), reference: name });
 
-function inMemory() {
-  const { command, define } = appBuilder(() => new Map<string, Account>());
-  const open = command({ input: name, run: (accounts, id) => void accounts.set(id, { id, cents: FIRST_CENTS }) });
-  const transfer = command({
-    input,
-    run(accounts, { from, to, cents }) {
-      const [payer, payee] = [accounts.get(from), accounts.get(to)];
-      if (payer === undefined || payee === undefined) {
-        return reject(NO_ACCOUNT);
-      }
-      if (payer.cents < cents) {
-        return reject(INSUFFICIENT_FUNDS);
-      }
-      payee.cents += cents;
-      payer.cents -= cents;
-      return payer.cents;
-    },
-  });
-  return define({ commands: { open, transfer }, maxKeys });
+export function accountId(number: number): string {
+  return `account-${number}`;
 }
 
-function onDeclaredTables() {
-  const { command, define } = tableBuilder({ accounts: table<Account>().key('id') });
-  const open = command({ input: name, run: ({ accounts }, id) => void accounts.insert({ id, cents: FIRST_CENTS }) });
-  const transfer = command({
-    input,
-    run({ accounts }, { from, to, cents }) {
-      const payer = accounts.get({ id: from });
-      if (payer === undefined || !accounts.has({ id: to })) {
-        return reject(NO_ACCOUNT);
-      }
-      if (payer.cents < cents) {
-        return reject(INSUFFICIENT_FUNDS);
-      }
-      accounts.update({ id: to }, (account) => {
-        account.cents += cents;
-      });
-      return accounts.update({ id: from }, (account) => {
-        account.cents -= cents;
-      }).cents;
-    },
-  });
-  return define({ commands: { open, transfer }, maxKeys });
+/** Makes a transfer between two different accounts, with a new idempotency key. */
+export async function transferAtRandom(commands: Transfers, { accounts }: LedgerSize): Promise<void> {
+  const from = Math.floor(Math.random() * accounts);
+  const to = (from + 1 + Math.floor(Math.random() * (accounts - 1))) % accounts;
+  const input = { from: accountId(from), to: accountId(to), cents: 5, reference: 'rent' };
+  const result = await commands.transfer(input, { idempotencyKey: randomUUID() });
+  if (!result.ok) {
+    throw new Error(`a transfer was rejected with ${JSON.stringify(result)}`);
+  }
 }
 
-function onHandKeptRows(directory: string) {
-  const { command, define } = appBuilder<StateTransaction, StateReadTransaction>();
-  const accountsOf = (state: StateTransaction) => state.table<string, Account>('accounts');
-  const open = command({ input: name, run: (state, id) => void accountsOf(state).put(id, { id, cents: FIRST_CENTS }) });
-  const transfer = command({
-    input,
-    run(state, { from, to, cents }) {
-      const accounts = accountsOf(state);
-      const [payer, payee] = [accounts.get(from), accounts.get(to)];
-      if (payer === undefined || payee === undefined) {
-        return reject(NO_ACCOUNT);
-      }
-      if (payer.cents < cents) {
-        return reject(INSUFFICIENT_FUNDS);
-      }
-      accounts.put(to, { ...payee, cents: payee.cents + cents });
-      accounts.put(from, { ...payer, cents: payer.cents - cents });
-      return payer.cents - cents;
-    },
-  });
-  return lmdbApp(define({ commands: { open, transfer }, maxKeys }), { directory: join(directory, 'state') });
+const { command, define } = appBuilder(() => ({
+  accounts: new Map<string, Account>(),
+  entries: new Map<string, Entry>(),
+}));
+
+function post(entries: Map<string, Entry>, account: Account, cents: number, reference: string): number {
+  account.cents += cents;
+  account.entryCount += 1;
+  const { id, entryCount: number, cents: balance } = account;
+  entries.set(`${id}/${number}`, { account: id, number, atMs: Date.now(), cents, balance, reference });
+  return balance;
 }
 
-export type LedgerStore = 'in memory' | 'declared tables' | 'hand-kept rows';
+const open = command({
+  input: name,
+  run: ({ accounts }, id) =>
+    void accounts.set(id, { id, email: `${id}@example.com`, cents: FIRST_CENTS, entryCount: 0 }),
+});
+const transfer = command({
+  input: TRANSFER,
+  run({ accounts, entries }, { from, to, cents, reference }) {
+    const [payer, payee] = [accounts.get(from), accounts.get(to)];
+    if (payer === undefined || payee === undefined) {
+      return reject({ code: 'NO_ACCOUNT' });
+    }
+    if (payer.cents < cents) {
+      return reject({ code: 'INSUFFICIENT_FUNDS' });
+    }
+    post(entries, payee, cents, reference);
+    return post(entries, payer, -cents, reference);
+  },
+});
 
-/** The applications differ in their state, and have the same commands. */
-export type LedgerApp = App<unknown, { open: Call<string, void>; transfer: Call<Transfer, number> }, object>;
-
-type Call<Input, Returned> = Command<unknown, Input, Input, Returned>;
-
-interface Transfer {
-  from: string;
-  to: string;
-  cents: number;
-}
-
-export function ledgerApp(store: LedgerStore, directory: string): LedgerApp {
-  const apps = { 'in memory': inMemory, 'declared tables': onDeclaredTables, 'hand-kept rows': onHandKeptRows };
-  // Safe: only the commands are called.
-  return apps[store](directory) as LedgerApp;
-}
+export const ledgerInMemory = define({ commands: { open, transfer }, maxKeys: MAX_KEYS });

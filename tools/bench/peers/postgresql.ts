@@ -1,23 +1,39 @@
 /** Runs the installed PostgreSQL on loopback: a primary and two standbys, one of which must flush every commit. */
-import { execFileSync, spawn } from 'node:child_process';
+import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, existsSync, globSync, realpathSync } from 'node:fs';
+import { chownSync, existsSync, globSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { Pool } from 'pg';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { makeScratch } from '../support/disk.ts';
+import { Latencies, type LoadResult } from '../support/load.ts';
 
 export interface Postgresql extends AsyncDisposable {
   /** Connections to the primary. */
   readonly pool: Pool;
   readonly version: string;
+  /** Runs a script with prepared statements over a Unix socket, for whole seconds. The CPU time is that of pgbench. */
+  pgbench(script: string, clients: number, seconds: number): Promise<LoadResult>;
+  /** Adds to a load the time until both standbys have replayed it, and the CPU time of all servers. Forces no checkpoint. */
+  measure(run: () => Promise<LoadResult>): Promise<LoadResult>;
+}
+
+interface Server extends AsyncDisposable {
+  readonly pid: number;
+  readonly pool: Pool;
 }
 
 const USER = 'bench';
 const STANDBYS = ['standby1', 'standby2'];
 const START_TIMEOUT_MS = 30_000;
+const TICK_US = 10_000;
+/** In Linux's abstract namespace, because the path of a scratch folder may be too long for a socket. */
+const SOCKET_FOLDER = '@bench';
+/** The data of every benchmark fits in the buffers, and its volume causes no checkpoint. */
+const SIZES = ['shared_buffers=512MB', 'max_wal_size=16GB', 'max_connections=300'];
 /** PostgreSQL refuses to run as root, so it then runs as the user `nobody`. */
 const OWNER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null;
 
@@ -35,24 +51,76 @@ export async function startPostgresql(connections: number): Promise<Postgresql> 
     execFileSync(join(programs, program), args, { ...OWNER, cwd: directory, encoding: 'utf8', stdio: 'pipe' });
 
   run('initdb', '--pgdata=primary', `--username=${USER}`, '--auth=trust', '--locale=C', '--no-sync');
-  cleanup.defer(await startServer(programs, directory, 'primary', primaryPort));
+  const servers = [cleanup.use(await startServer(programs, directory, 'primary', primaryPort))];
   for (const [at, name] of STANDBYS.entries()) {
     const primary = `host=127.0.0.1 port=${primaryPort} user=${USER} application_name=${name}`;
     run('pg_basebackup', `--pgdata=${name}`, `--dbname=${primary}`, '--write-recovery-conf', '--checkpoint=fast');
-    cleanup.defer(await startServer(programs, directory, name, standbyPorts[at] ?? ''));
+    servers.push(cleanup.use(await startServer(programs, directory, name, standbyPorts[at] ?? '')));
   }
-  const pool = new Pool({
-    host: '127.0.0.1',
-    port: Number(primaryPort),
-    user: USER,
-    database: 'postgres',
-    max: connections,
-    idleTimeoutMillis: 0,
-  });
+  const pool = connect(primaryPort, connections);
   cleanup.defer(() => pool.end());
   await waitForQuorum(pool);
   const version = /\d+\.\d+/.exec(run('postgres', '--version'))?.[0] ?? '';
-  return Object.assign(cleanup.move(), { pool, version });
+  return Object.assign(cleanup.move(), {
+    pool,
+    version,
+    pgbench: (script: string, clients: number, seconds: number) =>
+      pgbench(programs, script, [`--port=${primaryPort}`, `--client=${clients}`, `--time=${Math.ceil(seconds)}`]),
+    measure: (load: () => Promise<LoadResult>) => measure(pool, servers, load),
+  });
+}
+
+async function pgbench(programs: string, script: string, options: readonly string[]): Promise<LoadResult> {
+  await using cleanup = new AsyncDisposableStack();
+  const { directory: cwd } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
+  writeFileSync(join(cwd, 'script.sql'), script);
+  const fixed = ['--no-vacuum', '--protocol=prepared', '--file=script.sql', '--log', `--host=${SOCKET_FOLDER}`];
+  const args = [...fixed, ...options, `--username=${USER}`, 'postgres'];
+  const beforeUs = cpuUsOf(process.pid).ended;
+  const { stdout } = await promisify(execFile)(join(programs, 'pgbench'), args, { cwd });
+  const cpuUs = cpuUsOf(process.pid).ended - beforeUs;
+  const latencies = new Latencies();
+  for (const log of globSync('pgbench_log.*', { cwd })) {
+    for (const line of readFileSync(join(cwd, log), 'utf8').trim().split('\n')) {
+      latencies.record(Number(line.split(' ')[2]) / 1000);
+    }
+  }
+  // This rate excludes the time to connect.
+  const seconds = latencies.count / Number(/tps = ([\d.]+)/.exec(stdout)?.[1]);
+  return { operations: latencies.count, seconds, cpuUs, ...latencies.percentiles() };
+}
+
+async function measure(pool: Pool, servers: readonly Server[], run: () => Promise<LoadResult>): Promise<LoadResult> {
+  const totalUs = (): number => servers.reduce((sum, { pid }) => sum + serverCpuUs(pid), 0);
+  const beforeUs = totalUs();
+  const result = await run();
+  const { rows } = await pool.query('SELECT pg_current_wal_flush_lsn() AS position');
+  const startMs = performance.now();
+  for (const { pool: standby } of servers.slice(1)) {
+    while ((await standby.query('SELECT 1 WHERE pg_last_wal_replay_lsn() < $1', [rows[0].position])).rowCount !== 0) {
+      await sleep(1);
+    }
+  }
+  const seconds = result.seconds + (performance.now() - startMs) / 1000;
+  return { ...result, seconds, cpuUs: result.cpuUs + totalUs() - beforeUs };
+}
+
+/** Returns the CPU time of a process, and that of its children that have ended. */
+function cpuUsOf(pid: number): { readonly own: number; readonly ended: number } {
+  const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]?.split(' ') ?? [];
+  const sumAt = (at: number): number => (Number(fields[at]) + Number(fields[at + 1])) * TICK_US;
+  return { own: sumAt(11), ended: sumAt(13) };
+}
+
+function serverCpuUs(pid: number): number {
+  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];
+  const { own, ended } = cpuUsOf(pid);
+  try {
+    return children.reduce((sum, child) => sum + cpuUsOf(Number(child)).own, own + ended);
+  } catch {
+    // A backend has just ended, so its time has moved to the server.
+    return serverCpuUs(pid);
+  }
 }
 
 /** Returns the folder of the server's programs. Debian does not put them in PATH. */
@@ -68,12 +136,24 @@ function findPrograms(): string {
   return dirname(realpathSync(server));
 }
 
-/** Resolves when the server accepts connections, with the function that stops it. */
-async function startServer(programs: string, cwd: string, name: string, port: string): Promise<() => Promise<void>> {
+function connect(port: string, max: number): Pool {
+  return new Pool({
+    host: '127.0.0.1',
+    port: Number(port),
+    user: USER,
+    database: 'postgres',
+    max,
+    idleTimeoutMillis: 0,
+  });
+}
+
+/** Resolves when the server accepts connections. */
+async function startServer(programs: string, cwd: string, name: string, port: string): Promise<Server> {
   const settings = [
     `port=${port}`,
     'listen_addresses=127.0.0.1',
-    'unix_socket_directories=',
+    `unix_socket_directories=${SOCKET_FOLDER}`,
+    ...SIZES,
     `synchronous_standby_names=ANY 1 (${STANDBYS.join(', ')})`,
   ];
   // With pdeathsig, the kernel stops the server when this process exits, even after a SIGKILL.
@@ -90,10 +170,13 @@ async function startServer(programs: string, cwd: string, name: string, port: st
       }
     });
   });
-  return async () => {
+  const pool = connect(port, 1);
+  const stop = async (): Promise<void> => {
+    await pool.end();
     server.kill('SIGQUIT');
     await exit;
   };
+  return { pid: server.pid ?? Number.NaN, pool, [Symbol.asyncDispose]: stop };
 }
 
 async function waitForQuorum(pool: Pool): Promise<void> {

@@ -15,7 +15,7 @@ export interface ScenarioSettings {
   readonly seconds: number | null;
   /** The size of the data; absent for the scenario's default. */
   readonly megabytes?: number | undefined;
-  /** The folder of the checkout whose packages `scale` measures. */
+  /** The folder of the checkout whose packages `scale`, `ledger` and `tables` measure. */
   readonly checkout: string;
   /** Whether to measure other Raft implementations too. */
   readonly hasPeers: boolean;
@@ -26,6 +26,8 @@ export interface Scenario {
   readonly name: string;
   /** Describes the workload, the cluster, and where the callers run. */
   readonly title: string;
+  /** The default number of samples per figure, if the usual one would take too long. */
+  readonly repeats?: number;
   /** Yields each figure as soon as it is measured, so that a later failure does not lose it. */
   measure(settings: ScenarioSettings): AsyncIterable<Figure>;
 }

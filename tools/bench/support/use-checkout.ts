@@ -1,5 +1,5 @@
 /**
- * Loaded with `--import`: makes a process import the library from the checkout in `BENCH_CHECKOUT`. Two commits can then
+ * Loaded with `--import`: makes a process import our packages from the checkout in `BENCH_CHECKOUT`. Two commits can then
  * be measured with the same load generator.
  */
 import { registerHooks } from 'node:module';
@@ -11,5 +11,5 @@ const parentURL = pathToFileURL(join(checkout, 'package.json')).href;
 
 registerHooks({
   resolve: (specifier, context, next) =>
-    next(specifier, specifier.startsWith('zlayer-consensus') ? { ...context, parentURL } : context),
+    next(specifier, specifier.startsWith('zlayer-') ? { ...context, parentURL } : context),
 });

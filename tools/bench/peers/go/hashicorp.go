@@ -19,6 +19,8 @@ type hashicorp struct {
 	raft   *raft.Raft
 	lock   sync.RWMutex
 	values map[string]string
+	// Zero for the default.
+	electionTimeout time.Duration
 }
 
 func startHashicorp(p params) (member, error) {
@@ -36,6 +38,9 @@ func (h *hashicorp) start(p params, state raft.FSM) error {
 	}
 	config := raft.DefaultConfig()
 	config.LocalID, config.LogOutput = raft.ServerID(strconv.Itoa(p.NodeID)), io.Discard
+	if h.electionTimeout != 0 {
+		config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = h.electionTimeout, h.electionTimeout, h.electionTimeout
+	}
 	var all raft.Configuration
 	for at, address := range p.Addresses {
 		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(at + 1)), Address: raft.ServerAddress(address)})

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
+	"maps"
+	mathrand "math/rand/v2"
+	"os"
+	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,15 +17,30 @@ import (
 
 // The same as in ../ledger.ts.
 const (
-	accountCount = 1000
-	firstCents   = 1_000_000_000
-	maxKeys      = 50_000
+	firstCents = 1_000_000_000
+	maxKeys    = 50_000
 )
 
 type transfer struct {
-	From  string `json:"from"`
-	To    string `json:"to"`
-	Cents int    `json:"cents"`
+	From      string `json:"from"`
+	To        string `json:"to"`
+	Cents     int    `json:"cents"`
+	Reference string `json:"reference"`
+}
+
+type account struct {
+	ID, Email         string
+	Cents, EntryCount int
+	// Entries are only appended, so a copy of the account is a snapshot of them.
+	Entries []entry
+}
+
+type entry struct {
+	Account        string
+	Number         int
+	AtMs           int64
+	Cents, Balance int
+	Reference      string
 }
 
 type transferRequest struct {
@@ -38,33 +56,47 @@ type outcome struct {
 }
 
 type ledger struct {
-	Cents    map[string]int
+	Accounts map[string]account
+	ByEmail  map[string]string
 	Outcomes map[string]outcome
 	// The keys of Outcomes, the oldest first.
 	Keys []string
 }
 
-// hashicorp/raft with the ledger of ../ledger.ts, in memory.
+// hashicorp/raft with the rows of examples/ledger, in memory.
 type hashicorpLedger struct {
 	hashicorp
 	ledger ledger
 	ids    []string
-	count  atomic.Int64
 }
 
+// The program's further arguments are the number of accounts, and the number of entries that each starts with.
 func startHashicorpLedger(p params) (member, error) {
-	h := &hashicorpLedger{ledger: ledger{Cents: map[string]int{}, Outcomes: map[string]outcome{}}}
-	for number := range accountCount {
-		h.ids = append(h.ids, fmt.Sprintf("account-%d", number))
-		h.ledger.Cents[h.ids[number]] = firstCents
+	accounts, accountsErr := strconv.Atoi(os.Args[2])
+	entries, entriesErr := strconv.Atoi(os.Args[3])
+	if err := errors.Join(accountsErr, entriesErr); err != nil {
+		return nil, err
+	}
+	h := &hashicorpLedger{ledger: ledger{Accounts: map[string]account{}, ByEmail: map[string]string{}, Outcomes: map[string]outcome{}}}
+	// The load on the other systems must not cause an election.
+	h.electionTimeout = 5 * time.Second
+	for number := range accounts {
+		id := fmt.Sprintf("account-%d", number)
+		email := id + "@example.com"
+		h.ids = append(h.ids, id)
+		h.ledger.Accounts[id], h.ledger.ByEmail[email] = account{ID: id, Email: email, Cents: firstCents}, id
+		for range entries {
+			h.ledger.post(id, 0, "opening", 0)
+		}
 	}
 	return h, h.start(p, h)
 }
 
-// It makes a transfer instead of writing the given value.
+// It makes a transfer between two random accounts instead of writing the given value.
 func (h *hashicorpLedger) put(_, _ string, limit time.Duration) error {
-	count := h.count.Add(1)
-	input := transfer{h.ids[count%accountCount], h.ids[(7*count+1)%accountCount], 5}
+	from := mathrand.N(len(h.ids))
+	to := (from + 1 + mathrand.N(len(h.ids)-1)) % len(h.ids)
+	input := transfer{h.ids[from], h.ids[to], 5, "rent"}
 	bytes, err := json.Marshal(transferRequest{rand.Text(), input})
 	if err != nil {
 		return err
@@ -84,7 +116,7 @@ func (h *hashicorpLedger) Apply(entry *raft.Log) any {
 	}
 	h.lock.Lock()
 	defer h.lock.Unlock()
-	stored := h.ledger.once(request)
+	stored := h.ledger.once(request, entry.AppendedAt.UnixMilli())
 	if stored.Input != request.Input {
 		return errors.New("the key was used for another input")
 	}
@@ -94,7 +126,7 @@ func (h *hashicorpLedger) Apply(entry *raft.Log) any {
 	return stored.Cents
 }
 
-func (l *ledger) once(request transferRequest) outcome {
+func (l *ledger) once(request transferRequest, atMs int64) outcome {
 	stored, isKnown := l.Outcomes[request.Key]
 	if isKnown {
 		return stored
@@ -103,28 +135,44 @@ func (l *ledger) once(request transferRequest) outcome {
 		delete(l.Outcomes, l.Keys[0])
 		l.Keys = l.Keys[1:]
 	}
-	stored = l.transfer(request.Input)
+	stored = l.transfer(request.Input, atMs)
 	l.Outcomes[request.Key], l.Keys = stored, append(l.Keys, request.Key)
 	return stored
 }
 
-func (l *ledger) transfer(input transfer) outcome {
-	cents, hasPayer := l.Cents[input.From]
-	if _, hasPayee := l.Cents[input.To]; !hasPayer || !hasPayee {
+func (l *ledger) transfer(input transfer, atMs int64) outcome {
+	payer, hasPayer := l.Accounts[input.From]
+	if _, hasPayee := l.Accounts[input.To]; !hasPayer || !hasPayee {
 		return outcome{Input: input, Rejection: "NO_ACCOUNT"}
 	}
-	if cents < input.Cents {
+	if payer.Cents < input.Cents {
 		return outcome{Input: input, Rejection: "INSUFFICIENT_FUNDS"}
 	}
-	l.Cents[input.To] += input.Cents
-	l.Cents[input.From] -= input.Cents
-	return outcome{Input: input, Cents: l.Cents[input.From]}
+	l.post(input.To, input.Cents, input.Reference, atMs)
+	return outcome{Input: input, Cents: l.post(input.From, -input.Cents, input.Reference, atMs)}
 }
 
-func (h *hashicorpLedger) Snapshot() (raft.FSMSnapshot, error) {
-	bytes, err := json.Marshal(h.ledger)
-	return snapshot(bytes), err
+// It returns the new balance.
+func (l *ledger) post(id string, cents int, reference string, atMs int64) int {
+	a := l.Accounts[id]
+	a.Cents += cents
+	a.EntryCount++
+	a.Entries = append(a.Entries, entry{a.ID, a.EntryCount, atMs, cents, a.Cents, reference})
+	l.Accounts[id] = a
+	return a.Cents
 }
+
+// Applies wait only for the copy of the maps, and not for the encoding.
+func (h *hashicorpLedger) Snapshot() (raft.FSMSnapshot, error) {
+	l := h.ledger
+	return ledger{maps.Clone(l.Accounts), maps.Clone(l.ByEmail), maps.Clone(l.Outcomes), l.Keys}, nil
+}
+
+func (l ledger) Persist(sink raft.SnapshotSink) error {
+	return errors.Join(json.NewEncoder(sink).Encode(l), sink.Close())
+}
+
+func (ledger) Release() {}
 
 func (h *hashicorpLedger) Restore(from io.ReadCloser) error {
 	h.lock.Lock()
