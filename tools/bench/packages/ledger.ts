@@ -3,10 +3,9 @@ import { FIRST_CENTS, type LedgerSize, MAX_KEYS, SMALL_LEDGER } from '../peers/l
 import { startPostgresql } from '../peers/postgresql.ts';
 import { findPeers, HASHICORP, hashicorpLedger } from '../peers/systems.ts';
 import { makeScratch } from '../support/disk.ts';
-import { type Figure, loadFigure, summarize } from '../support/figure.ts';
+import { type Figure, loadFigure } from '../support/figure.ts';
 import type { LoadOptions, LoadResult } from '../support/load.ts';
 import {
-  alternate,
   chosenCases,
   chosenLevels,
   compareLoads,
@@ -76,7 +75,7 @@ function postgresqlSchema({ accounts, entries }: LedgerSize): string {
 }
 
 async function openPostgresql(cleanup: AsyncDisposableStack, size: LedgerSize): Promise<Pgbench> {
-  const { pool, pgbench, measure } = cleanup.use(await startPostgresql(1));
+  const { pool, pgbench } = cleanup.use(await startPostgresql(1));
   await pool.query(postgresqlSchema(size));
   await pool.query('VACUUM ANALYZE');
   const script = [
@@ -84,7 +83,7 @@ async function openPostgresql(cleanup: AsyncDisposableStack, size: LedgerSize): 
     `\\set b (:a + random(1, ${size.accounts - 1})) % ${size.accounts}`,
     `SELECT transfer('account-' || :a::int, 'account-' || :b::int, 5, 'rent', gen_random_uuid());`,
   ].join('\n');
-  return (connections, seconds) => measure(() => pgbench(script, connections, seconds));
+  return (connections, seconds) => pgbench(script, connections, seconds);
 }
 
 async function openOurs(cleanup: AsyncDisposableStack, size: LedgerSize, checkout: Checkout): Promise<Side> {
@@ -111,13 +110,14 @@ async function* findBestConnections(
   name: string,
   pgbench: Pgbench,
 ): AsyncGenerator<Figure, number> {
-  const trials = await alternate(CONNECTIONS, isQuick ? 1 : 2, (connections) => pgbench(connections, isQuick ? 1 : 2));
-  const figures = trials.map((runs, at) =>
-    loadFigure(`${name}, trial: PostgreSQL, ${CONNECTIONS[at]} connections`, runs),
-  );
-  yield* figures;
-  const rates = figures.map(({ values }) => summarize(values).max);
-  return CONNECTIONS[rates.indexOf(Math.max(...rates))] ?? 1;
+  let best = { connections: 0, rate: -1 };
+  for (const connections of CONNECTIONS) {
+    const trial = await pgbench(connections, isQuick ? 1 : 3);
+    yield loadFigure(`${name}, trial: PostgreSQL, ${connections} connected`, [trial]);
+    const rate = trial.operations / trial.seconds;
+    best = rate > best.rate ? { connections, rate } : best;
+  }
+  return best.connections;
 }
 
 async function* measureState(

@@ -15,7 +15,7 @@ export interface Postgresql extends AsyncDisposable {
   /** Connections to the primary. */
   readonly pool: Pool;
   readonly version: string;
-  /** Runs a script with prepared statements over a Unix socket, for whole seconds. The CPU time is that of pgbench. */
+  /** Measures a script with prepared statements over a Unix socket, for whole seconds, after a warm-up. */
   pgbench(script: string, clients: number, seconds: number): Promise<LoadResult>;
   /** Adds to a load the time until both standbys have replayed it, and the CPU time of all servers. Forces no checkpoint. */
   measure(run: () => Promise<LoadResult>): Promise<LoadResult>;
@@ -30,6 +30,8 @@ const USER = 'bench';
 const STANDBYS = ['standby1', 'standby2'];
 const START_TIMEOUT_MS = 30_000;
 const TICK_US = 10_000;
+/** A slow machine opens at least this many. */
+const CONNECTIONS_PER_SECOND = 100;
 /** In Linux's abstract namespace, because the path of a scratch folder may be too long for a socket. */
 const SOCKET_FOLDER = '@bench';
 /** The data of every benchmark fits in the buffers, and its volume causes no checkpoint. */
@@ -61,33 +63,52 @@ export async function startPostgresql(connections: number): Promise<Postgresql> 
   cleanup.defer(() => pool.end());
   await waitForQuorum(pool);
   const version = /\d+\.\d+/.exec(run('postgres', '--version'))?.[0] ?? '';
+  const measured: Postgresql['measure'] = (load) => measure(pool, servers, load);
   return Object.assign(cleanup.move(), {
     pool,
     version,
-    pgbench: (script: string, clients: number, seconds: number) =>
-      pgbench(programs, script, [`--port=${primaryPort}`, `--client=${clients}`, `--time=${Math.ceil(seconds)}`]),
-    measure: (load: () => Promise<LoadResult>) => measure(pool, servers, load),
+    measure: measured,
+    pgbench: pgbenchOf(programs, primaryPort, measured),
   });
 }
 
-async function pgbench(programs: string, script: string, options: readonly string[]): Promise<LoadResult> {
-  await using cleanup = new AsyncDisposableStack();
-  const { directory: cwd } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
-  writeFileSync(join(cwd, 'script.sql'), script);
-  const fixed = ['--no-vacuum', '--protocol=prepared', '--file=script.sql', '--log', `--host=${SOCKET_FOLDER}`];
-  const args = [...fixed, ...options, `--username=${USER}`, 'postgres'];
-  const beforeUs = cpuUsOf(process.pid).ended;
-  const { stdout } = await promisify(execFile)(join(programs, 'pgbench'), args, { cwd });
-  const cpuUs = cpuUsOf(process.pid).ended - beforeUs;
+/** pgbench's time includes connecting, and each new backend has to fill its caches. The warm-up covers both. */
+function pgbenchOf(programs: string, port: string, measured: Postgresql['measure']): Postgresql['pgbench'] {
+  return async (script, clients, seconds) => {
+    await using cleanup = new AsyncDisposableStack();
+    const { directory: cwd } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
+    writeFileSync(join(cwd, 'script.sql'), script);
+    const warmUpSeconds = Math.ceil(clients / CONNECTIONS_PER_SECOND);
+    const args = [
+      ...['--no-vacuum', '--protocol=prepared', '--file=script.sql', '--log'],
+      ...[`--client=${clients}`, `--time=${warmUpSeconds + Math.ceil(seconds)}`],
+      ...[`--host=${SOCKET_FOLDER}`, `--port=${port}`, `--username=${USER}`, 'postgres'],
+    ];
+    const running = promisify(execFile)(join(programs, 'pgbench'), args, { cwd });
+    await Promise.race([running, sleep(1000 * warmUpSeconds)]);
+    return await measured(async () => {
+      const startMs = Date.now();
+      const beforeUs = cpuUsOf(process.pid).ended + cpuUsOf(running.child.pid ?? Number.NaN).own;
+      await running;
+      const cpuUs = cpuUsOf(process.pid).ended - beforeUs;
+      return { cpuUs, ...readPgbenchLog(join(cwd, `pgbench_log.${running.child.pid}`), startMs) };
+    });
+  };
+}
+
+/** Counts the transactions that ended after `startMs`. */
+function readPgbenchLog(path: string, startMs: number): Omit<LoadResult, 'cpuUs'> {
   const latencies = new Latencies();
-  for (const log of globSync('pgbench_log.*', { cwd })) {
-    for (const line of readFileSync(join(cwd, log), 'utf8').trim().split('\n')) {
-      latencies.record(Number(line.split(' ')[2]) / 1000);
+  let lastMs = startMs + 1;
+  for (const line of readFileSync(path, 'utf8').split('\n')) {
+    const [, , latencyUs = 0, , endSeconds = 0, endUs = 0] = line.split(' ').map(Number);
+    const endMs = 1000 * endSeconds + endUs / 1000;
+    if (endMs > startMs) {
+      latencies.record(latencyUs / 1000);
+      lastMs = endMs;
     }
   }
-  // This rate excludes the time to connect.
-  const seconds = latencies.count / Number(/tps = ([\d.]+)/.exec(stdout)?.[1]);
-  return { operations: latencies.count, seconds, cpuUs, ...latencies.percentiles() };
+  return { operations: latencies.count, seconds: (lastMs - startMs) / 1000, ...latencies.percentiles() };
 }
 
 async function measure(pool: Pool, servers: readonly Server[], run: () => Promise<LoadResult>): Promise<LoadResult> {
