@@ -65,6 +65,13 @@ function sidesOf<Work>(
   );
 }
 
+/** V8 optimizes per-batch code only after many batches, so the warm-up uses small ones. */
+async function warmUp({ isQuick }: ScenarioSettings, sides: readonly Side[], durationMs: number): Promise<void> {
+  for (const { run } of sides) {
+    await run({ inFlight: 4, length: { durationMs: isQuick ? 1 : durationMs } });
+  }
+}
+
 function importInPostgresql({ pool, measure }: Postgresql, shop: number, rows: number): Promise<LoadResult> {
   let calls = 0;
   const insert = () => {
@@ -106,6 +113,7 @@ async function* measureTables(settings: ScenarioSettings, cases: readonly TableC
         cluster.load(access, { kind, count, shop, first: operations * rounds++ }, { inFlight, length: { operations } });
     });
     if (kind === 'page') {
+      await warmUp(settings, sides, 1000);
       const page = () => postgresql.pool.query({ ...PAGE, values: [PAGED_SHOP, randomPageStart(rows, count), count] });
       sides.push({ name: 'PostgreSQL', run: (load) => postgresql.measure(() => runLoad(page, load)) });
     } else if (kind === 'import' && count === BATCH_ROWS) {
@@ -162,6 +170,7 @@ async function* comparePuts(
   name: string,
   sides: readonly Side[],
 ): AsyncGenerator<Figure, void> {
+  await warmUp(settings, sides, 2000);
   for (const inFlight of chosenLevels(settings, [64, 1])) {
     yield* await compareLoads(settings, { name, inFlight }, sides);
   }
