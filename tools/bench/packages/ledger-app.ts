@@ -3,13 +3,18 @@
  * The example exports only the finished application, so this module takes the place of the package that it imports.
  */
 import { registerHooks } from 'node:module';
+import type { NodeApp } from 'zlayer-consensus/app';
 import * as lmdb from 'zlayer-consensus-lmdb';
-import { type Account, accountId, type Entry, FIRST_CENTS, MAX_KEYS } from '../peers/ledger.ts';
+import { type Account, accountId, type Entry, FIRST_CENTS, MAX_KEYS, type Transfers } from '../peers/ledger.ts';
 
-export interface Accounts {
+interface Accounts {
   readonly first: number;
   readonly count: number;
   readonly entries: number;
+}
+
+export interface LedgerApi {
+  readonly commands: Transfers & { fill(accounts: Accounts): Promise<unknown> };
 }
 
 type Tables = {
@@ -37,7 +42,7 @@ export function tableBuilder(tables: Tables): object {
   return { ...builder, define };
 }
 
-export async function importLedger() {
+export async function importLedger(): Promise<NodeApp<unknown, LedgerApi>> {
   const example = import.meta.resolve('../../../examples/ledger/app.ts');
   registerHooks({
     resolve(specifier, context, next) {
@@ -45,6 +50,6 @@ export async function importLedger() {
       return next(isReplaced ? import.meta.url : specifier, context);
     },
   });
-  const { app } = await import('../../../examples/ledger/app.ts');
+  const { app } = await import(example);
   return app;
 }

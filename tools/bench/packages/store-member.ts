@@ -1,5 +1,5 @@
 /** The side of `store-cluster.ts` that runs in each process: a durable node, or a remote client. */
-import { type ClusterNode, startNode } from 'zlayer-consensus';
+import { type ClusterNode, type ConsensusConfig, type Logger, startNode } from 'zlayer-consensus';
 import type { NodeApp } from 'zlayer-consensus/app';
 import { serveRpc } from '../../shared/rpc.ts';
 import type { LoadOptions, LoadResult } from '../support/load.ts';
@@ -8,6 +8,12 @@ interface Place {
   readonly id: number;
   readonly peers: readonly string[];
   readonly directory: string;
+}
+
+interface NodeOptions extends Place {
+  readonly address: string;
+  readonly config: Partial<ConsensusConfig>;
+  readonly logger: Logger;
 }
 
 export type StoreMethods<Work> = {
@@ -29,7 +35,7 @@ interface Started<Api> {
 
 /** `Api` is what a node and a client have in common. */
 interface Store<Api, Work> {
-  start(options: ReturnType<typeof nodeOptions>): Promise<Started<Api>>;
+  start(options: NodeOptions): Promise<Started<Api>>;
   connect?(endpoints: readonly string[]): Api;
   load(api: Api, work: Work, load: LoadOptions): Promise<LoadResult>;
 }
@@ -44,16 +50,13 @@ const CONFIG = {
   electionTimeoutMaxMs: 6000,
 };
 
-function nodeOptions({ id, peers, directory }: Place) {
+function nodeOptions({ id, peers, directory }: Place): NodeOptions {
   const logger = { debug() {}, info() {}, warn() {}, error: console.error };
   return { id, address: peers[id - 1] ?? '', peers, directory, config: CONFIG, logger };
 }
 
 /** Starts a node of an application on declared tables. */
-export async function startTables<View, Api>(
-  app: NodeApp<View, Api>,
-  options: ReturnType<typeof nodeOptions>,
-): Promise<Started<Api>> {
+export async function startTables<View, Api>(app: NodeApp<View, Api>, options: NodeOptions): Promise<Started<Api>> {
   let write = async (): Promise<unknown> => null;
   const instantiate: typeof app.instantiate = (host) => {
     const instance = app.instantiate(host);

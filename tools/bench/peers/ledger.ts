@@ -1,6 +1,6 @@
 /** What the ledgers of all systems share, and one in memory with the rows of `examples/ledger`. See also `go/ledger.go`. */
 import { randomUUID } from 'node:crypto';
-import { appBuilder, reject } from 'zlayer-consensus/app';
+import { appBuilder, type NodeApp, reject } from 'zlayer-consensus/app';
 import { z } from 'zod';
 
 export interface LedgerSize {
@@ -25,8 +25,15 @@ export interface Entry {
   reference: string;
 }
 
-interface Transfers {
-  transfer(input: z.input<typeof TRANSFER>, options: { idempotencyKey: string }): Promise<{ readonly ok: boolean }>;
+interface Transfer {
+  from: string;
+  to: string;
+  cents: number;
+  reference: string;
+}
+
+export interface Transfers {
+  transfer(input: Transfer, options: { idempotencyKey: string }): Promise<{ readonly ok: boolean }>;
 }
 
 export const SMALL_LEDGER: LedgerSize = { accounts: 1000, entries: 0 };
@@ -86,4 +93,7 @@ const transfer = command({
   },
 });
 
-export const ledgerInMemory = define({ commands: { open, transfer }, maxKeys: MAX_KEYS });
+export const ledgerInMemory: NodeApp<
+  unknown,
+  { readonly commands: Transfers & { open(id: string): Promise<unknown> } }
+> = define({ commands: { open, transfer }, maxKeys: MAX_KEYS });
