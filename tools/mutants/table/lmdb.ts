@@ -8,9 +8,9 @@ export const LMDB_MUTANTS: readonly TestMutant[] = [
     origin: 'the hazard of confusing a tombstone with a missing entry',
     patches: [
       {
-        file: 'packages/lmdb/src/store/state-store.ts',
-        search: 'change === undefined ? this.#getBelowPending(key) : change',
-        replace: 'change ?? this.#getBelowPending(key)',
+        file: 'packages/lmdb/src/store/buffered-rows.ts',
+        search: 'return pending.valueAt(slot);',
+        replace: 'return pending.valueAt(slot) ?? this.#getStored(key, mayChange);',
       },
     ],
     test: 'packages/lmdb/test/state/state-transaction.test.ts',

@@ -60,7 +60,9 @@ export class BufferedRows implements StateRows {
 
   rows(range: RowRange, mayChange: boolean): Iterator<Row, unknown> {
     const hasChanges = this.#pending.hasChangesIn(range) || this.#writing?.window.hasChangesIn(range) === true;
-    return hasChanges ? this.#removed.rows(range, (rest) => this.sources(rest, mayChange)) : this.#storedRows(range, mayChange);
+    return hasChanges
+      ? this.#removed.rows(range, (rest) => this.sources(rest, mayChange))
+      : this.#storedRows(range, mayChange);
   }
 
   /** Sources for `mergedRows`, newest first. */

@@ -34,7 +34,12 @@ for (const seed of [1, 2, 3]) {
       value === null && !isStored(key) ? model.delete(key) : model.set(key, value);
       if (step % 50 === 0) {
         const isReverse = random.chance(0.5);
-        const range: RowRange = { from: drawKey(), to: drawKey(), isReverse, isAfterFrom: !isReverse && random.chance(0.5) };
+        const range: RowRange = {
+          from: drawKey(),
+          to: drawKey(),
+          isReverse,
+          isAfterFrom: !isReverse && random.chance(0.5),
+        };
         const expected = [...model]
           .filter(([key]) => (range.isAfterFrom ? key > range.from : key >= range.from) && key < range.to)
           .sort(([a], [b]) => (a < b === isReverse ? 1 : -1));
@@ -135,7 +140,10 @@ test('scans that keep passing removed rows get them written, without a further e
   isWatching = true;
   await replica.apply([false]);
   for (let scan = 0; scan < 7; scan += 1) {
-    assert.equal(machine.read((rows) => [...rows.table('t').range()].length), 1);
+    assert.equal(
+      machine.read((rows) => [...rows.table('t').range()].length),
+      1,
+    );
   }
   await machine.checkFiles();
   await written.promise;

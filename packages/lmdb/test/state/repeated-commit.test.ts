@@ -18,10 +18,14 @@ const [BAD_TXN, BAD_VALSIZE, NOT_FOUND, NO_SPACE] = [-30782, -30781, -30798, 28]
 function watchDatabases(context: TestContext): (codes: number[]) => string[] {
   let root: RootDatabase;
   const init = Reflect.get(EventEmitter, 'init');
-  context.mock.method(EventEmitter as unknown as { init: typeof init }, 'init', function (this: object, options: unknown) {
-    root = 'batch' in this ? (this as RootDatabase) : root;
-    init.call(this, options);
-  });
+  context.mock.method(
+    EventEmitter as unknown as { init: typeof init },
+    'init',
+    function (this: object, options: unknown) {
+      root = 'batch' in this ? (this as RootDatabase) : root;
+      init.call(this, options);
+    },
+  );
   return (codes) => {
     const commits: string[] = [];
     const [batch, put] = [root.batch.bind(root), root.put.bind(root)];
@@ -73,7 +77,10 @@ for (const codes of [[BAD_TXN, BAD_TXN, BAD_TXN, BAD_TXN], [NO_SPACE]]) {
 test('a node logs each repetition, and continues', async (context) => {
   const fail = watchDatabases(context);
   const storage = await openDurableStorage({ directory: makeDirectory(context) });
-  const machine = new LmdbStateMachine<number, number>({ directory: storage.stateDirectory, apply: (_rows, value) => value });
+  const machine = new LmdbStateMachine<number, number>({
+    directory: storage.stateDirectory,
+    apply: (_rows, value) => value,
+  });
   const warnings: string[] = [];
   const logger = { debug() {}, info() {}, warn: (_: unknown, message: string) => warnings.push(message), error() {} };
   await using node = await new ConsensusNodeBuilder<number, number>(1, 'a:1')

@@ -41,7 +41,11 @@ function steps(table: Table, atomically: Atomically | null, seed: number, scans:
     () => scans.map((scan) => scan.next().value?.map(shown)),
     () => scans.map((scan) => scan.next().value?.map(shown)),
     (key) => table.count({ from: key, to: key + 500 }),
-    () => Array.from(table.range({ limit: 1, from: LARGE_KEYS }), ([key]) => [key, random.chance(0.5) && table.remove(key)]),
+    () =>
+      Array.from(table.range({ limit: 1, from: LARGE_KEYS }), ([key]) => [
+        key,
+        random.chance(0.5) && table.remove(key),
+      ]),
     () => {
       const seen: unknown[] = [];
       try {
@@ -57,7 +61,9 @@ function steps(table: Table, atomically: Atomically | null, seed: number, scans:
       return seen;
     },
   ];
-  return Array.from({ length: random.integer(1, 10) }, () => random.pick(actions)(random.below(random.pick([HOT_KEYS, HOT_KEYS, KEYS]))));
+  return Array.from({ length: random.integer(1, 10) }, () =>
+    random.pick(actions)(random.below(random.pick([HOT_KEYS, HOT_KEYS, KEYS]))),
+  );
 }
 
 interface Input {
@@ -70,7 +76,9 @@ function work(table: Table, atomically: Atomically, { kind, seed }: Input): { te
   const scans: Scan[] = kind === 'wipe' ? [table.range({ from: 40, to: 200 })] : [];
   for (let key = 0; kind !== 'steps' && key < (kind === 'bulk' ? KEYS : LARGE_KEYS); key += 1) {
     const isRemoval = kind === 'wipe' || (kind === 'bulk' && random.chance(0.25));
-    isRemoval ? table.remove(key) : table.put(key, kind === 'large' ? `${seed % 10}`.repeat(200_000) : random.below(50));
+    isRemoval
+      ? table.remove(key)
+      : table.put(key, kind === 'large' ? `${seed % 10}`.repeat(200_000) : random.below(50));
   }
   const isKept = kind === 'bulk' || random.chance(kind === 'wipe' ? 0.4 : 0.8);
   return { text: JSON.stringify(steps(table, atomically, seed, scans)), isKept };
@@ -151,28 +159,49 @@ function requestsOf(random: SeededRandom, round: number) {
   kinds[1 + random.below(100)] = round % 3 === 0 ? 'bulk' : 'steps';
   return kinds.map((kind) => {
     const idempotency = { key: `k${random.below(400)}`, fingerprint: 'f', evictsByAge: true, ...KEY_LIMITS };
-    return { command: 'run', input: { kind, seed: random.below(1e9) }, idempotency: random.chance(0.5) ? idempotency : undefined };
+    return {
+      command: 'run',
+      input: { kind, seed: random.below(1e9) },
+      idempotency: random.chance(0.5) ? idempotency : undefined,
+    };
   });
 }
 
 for (const seed of process.env['TEST_EXHAUSTIVE'] ? [1, 2, 3, 4] : [1]) {
   test(`two replicas and a model agree, also during writes (seed ${seed})`, async (context) => {
-    const [warm, cold, model, random] = [await start(context), await start(context), new Model(), new SeededRandom(seed)];
+    const [warm, cold, model, random] = [
+      await start(context),
+      await start(context),
+      new Model(),
+      new SeededRandom(seed),
+    ];
     for (let round = 0; round < 16; round += 1) {
       const requests = requestsOf(random, round);
-      const expected = requests.map(({ input, idempotency }, at) => model.apply(input, idempotency?.key, warm.index + 1 + at));
+      const expected = requests.map(({ input, idempotency }, at) =>
+        model.apply(input, idempotency?.key, warm.index + 1 + at),
+      );
       for (const replica of [warm, cold]) {
         replica.clusterVersion = round < 2 ? 7 : 8;
         const responses = (await replica.apply(requests)) as (string | { error: { text: string } })[];
-        assert.deepEqual(responses.map((each) => (typeof each === 'string' ? each : each.error.text)), expected);
+        assert.deepEqual(
+          responses.map((each) => (typeof each === 'string' ? each : each.error.text)),
+          expected,
+        );
       }
       let isWriting = round % 2 === 1;
       const writing = isWriting && warm.flush().finally(() => (isWriting = false));
       // In every other write, the next round begins before it has ended.
       for (let turn = 0; isWriting && (round % 4 === 1 || turn < 3); turn += 1) {
         const range = { from: HOT_KEYS + random.below(KEYS), to: KEYS };
-        const read = (table: Pick<Table, 'count' | 'range'>) => [table.count(), table.count(range), ...table.range({ ...range, limit: 20 })];
-        assert.deepEqual(warm.machine.read?.((state) => read(state.table('t'))), read(model));
+        const read = (table: Pick<Table, 'count' | 'range'>) => [
+          table.count(),
+          table.count(range),
+          ...table.range({ ...range, limit: 20 }),
+        ];
+        assert.deepEqual(
+          warm.machine.read?.((state) => read(state.table('t'))),
+          read(model),
+        );
         await Promise.all([warm.machine.checkFiles?.(), nextTurn()]);
       }
       context.after(() => writing);

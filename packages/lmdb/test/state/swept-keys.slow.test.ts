@@ -39,7 +39,9 @@ for (const limits of [{ retentionMs: 700 }, { maxKeys: 300 }, { retentionMs: 900
     const [old, upgraded, other] = [await start(context, 7), await start(context, 7), await start(context, 7)];
     const random = new SeededRandom(limits.retentionMs ?? 1);
     for (let round = 0; round < 12; round += 1) {
-      const requests = range(300).map(() => keyed(random.below(1500), { ...limits, fingerprint: random.pick([...'fffg']) }));
+      const requests = range(300).map(() =>
+        keyed(random.below(1500), { ...limits, fingerprint: random.pick([...'fffg']) }),
+      );
       const expected = await old.replica.apply(requests);
       for (const { replica } of [upgraded, other]) {
         replica.clusterVersion = round < 3 ? 7 : 8;
@@ -70,7 +72,10 @@ for (const [order, keyOf] of [
       assert.ok(rowCount('zlayer/keys') < 3000, `${rowCount('zlayer/keys')} rows`);
     }
     const repeated = await replica.apply(range(1000).map((at) => keyed(keyOf(7000 + at), { maxKeys: 1000 })));
-    assert.deepEqual(repeated, range(1000).map((at) => 7001 + at));
+    assert.deepEqual(
+      repeated,
+      range(1000).map((at) => 7001 + at),
+    );
   });
 }
 
@@ -112,7 +117,9 @@ test('a start reads no key', async (context) => {
 test('the stored rows have the format of version 8', async (context) => {
   const { replica } = await start(context);
   await replica.apply(range(128).map((at) => keyed(1000 + at, { maxKeys: 2, retentionMs: 500 })));
-  const rows = replica.machine.read?.((state) => ['zlayer/keys', 'zlayer/key-sweep'].flatMap((name) => [...state.table(name).range()]));
+  const rows = replica.machine.read?.((state) =>
+    ['zlayer/keys', 'zlayer/key-sweep'].flatMap((name) => [...state.table(name).range()]),
+  );
   assert.deepEqual(rows, [
     ['1126', { n: 126, e: 627, f: 'f', $packed: '\x01\x7f' }],
     ['1127', { n: 127, e: 628, f: 'f', $packed: '\x01\xd2\0\0\0\x80' }],

@@ -61,11 +61,24 @@ const work = command({
       () => loose.range({ reverse: below(2) === 0, limit: pick([1, 1, 50]) }),
     ];
     const steps: (() => unknown)[] = [
-      () => db.rows.insert(pick(SHAPES)({ ...keyOf(), code: pick([null, below(300)]), size: below(9), value: pick(VALUES)() })),
-      () => db.rows.update(keyOf(), (row) => void pick(SHAPES)(Object.assign(row, { size: below(9), value: pick(VALUES)() }))),
+      () =>
+        db.rows.insert(
+          pick(SHAPES)({ ...keyOf(), code: pick([null, below(300)]), size: below(9), value: pick(VALUES)() }),
+        ),
+      () =>
+        db.rows.update(
+          keyOf(),
+          (row) => void pick(SHAPES)(Object.assign(row, { size: below(9), value: pick(VALUES)() })),
+        ),
       () => db.rows.update(keyOf(), (row) => void (row.size += 1)),
       () => db.rows.get(keyOf()),
-      () => [keyOf()].map((key) => [db.rows.get(key), db.rows.get(key), Object.isFrozen(db.rows.get(key)), db.rows.has(key)]),
+      () =>
+        [keyOf()].map((key) => [
+          db.rows.get(key),
+          db.rows.get(key),
+          Object.isFrozen(db.rows.get(key)),
+          db.rows.has(key),
+        ]),
       () => below(3) === 0 && db.rows.delete(keyOf()),
       () => db.rows.by.code.get({ code: below(300) }),
       () => db.rows.page(selection()),
@@ -76,7 +89,8 @@ const work = command({
       () => loose.put(below(30), pick([pick(VALUES)(), pick(SHAPES)({ value: pick(VALUES)() })])),
       () => [below(30)].map((key) => [loose.get(key), loose.get(key), Object.isFrozen(loose.get(key))]),
       () => loose.remove(below(30)),
-      () => (below(2) === 0 ? schedule(`t${below(20)}`, timed, undefined, { afterMs: below(100) }) : cancel(`t${below(20)}`)),
+      () =>
+        below(2) === 0 ? schedule(`t${below(20)}`, timed, undefined, { afterMs: below(100) }) : cancel(`t${below(20)}`),
     ];
     const seen = Array.from({ length: 1 + below(14) }, () => {
       try {
@@ -96,14 +110,27 @@ for (const [seed, expected] of Object.entries(DIGESTS_OF_0_11)) {
   test(`a log of version 7 has the results of release 0.11.0 (seed ${seed})`, async (context) => {
     const directory = makeDirectory(context);
     const { stateMachine } = define({ commands: { work, timed } }).instantiate({ stateDirectory: () => directory });
-    const [replica, random, digest] = [await new Replica(stateMachine, 7).open(), new SeededRandom(seed), createHash('sha256')];
+    const [replica, random, digest] = [
+      await new Replica(stateMachine, 7).open(),
+      new SeededRandom(seed),
+      createHash('sha256'),
+    ];
     for (let batch = 1; batch <= 80; batch += 1) {
       const requests = Array.from({ length: random.integer(1, 50) }, () => {
-        const idempotency = { key: `${random.below(300)}`, fingerprint: 'f', retentionMs: 200, maxKeys: 60, evictsByAge: true };
+        const idempotency = {
+          key: `${random.below(300)}`,
+          fingerprint: 'f',
+          retentionMs: 200,
+          maxKeys: 60,
+          evictsByAge: true,
+        };
         return { command: 'work', input: random.below(1e9), ...(random.chance(0.5) && { idempotency }) };
       });
       const responses = await replica.apply(requests);
-      assert.deepEqual(responses.filter((response) => response instanceof FailedRequest), []);
+      assert.deepEqual(
+        responses.filter((response) => response instanceof FailedRequest),
+        [],
+      );
       digest.update(JSON.stringify([responses, await replica.checksum()]));
       const writing = random.chance(0.2) && replica.flush();
       context.after(() => writing);
