@@ -13,7 +13,7 @@ import { makeDirectory } from './state-kit.ts';
 
 const MIB = 1024 * 1024;
 
-function set(window: ChangeWindow, key: string, value: Uint8Array | null, isStored: boolean, hash = hashOfKey(key)) {
+function set(window: ChangeWindow, key: string, value: Uint8Array | null, { isStored = true, hash = hashOfKey(key) } = {}) {
   const slot = window.find(key, hash);
   window.set(slot === NO_SLOT ? window.add(key, hash, isStored) : slot, value, 0);
 }
@@ -30,7 +30,7 @@ for (const seed of [1, 2, 3]) {
       const key = isRemoval && step >= 5000 && step < 5900 ? `${step - 4000}` : drawKey();
       const value = isRemoval ? null : new Uint8Array(random.pick([0, 1, 9, 9, 4096, 4097, 70_000])).fill(step);
       // With the third seed, many keys have the same hash.
-      set(window, key, value, isStored(key), seed === 3 ? -(Number(key) % 5) : hashOfKey(key));
+      set(window, key, value, { isStored: isStored(key), hash: seed === 3 ? -(Number(key) % 5) : hashOfKey(key) });
       value === null && !isStored(key) ? model.delete(key) : model.set(key, value);
       if (step % 50 === 0) {
         const isReverse = random.chance(0.5);
@@ -56,7 +56,7 @@ test('a row that changes again and again takes the memory of one', () => {
   for (const sizes of [[100], [MIB, MIB + 1]]) {
     const window = new ChangeWindow();
     for (let step = 0; step < 20; step += 1) {
-      set(window, 'key', new Uint8Array(sizes[step % sizes.length] ?? 0), true);
+      set(window, 'key', new Uint8Array(sizes[step % sizes.length] ?? 0));
     }
     assert.ok(window.sizeBytes < (sizes[0] ?? 0) + 200, `${window.sizeBytes} bytes`);
   }

@@ -70,7 +70,7 @@ const work = command({
           keyOf(),
           (row) => void pick(SHAPES)(Object.assign(row, { size: below(9), value: pick(VALUES)() })),
         ),
-      () => db.rows.update(keyOf(), (row) => void (row.size += 1)),
+      () => db.rows.update(keyOf(), (row) => void Object.assign(row, { size: row.size + 1 })),
       () => db.rows.get(keyOf()),
       () =>
         [keyOf()].map((key) => [
