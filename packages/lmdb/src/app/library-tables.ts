@@ -15,6 +15,9 @@ export const RESERVED_TABLE_PREFIX = 'zlayer/';
 /** The table that lists the indexes of declared tables. */
 export const CATALOGUE_TABLE = 'zlayer/indexes';
 
+/** The table whose only row each keyed request reads. */
+const KEY_CLOCK = 'key-clock';
+
 const SIZES = 'zlayer/sizes';
 const byKey = (table: string): string => `zlayer/rows/${table}`;
 const byTime = (table: string): string => `zlayer/times/${table}`;
@@ -84,13 +87,12 @@ export class LmdbTables implements ReadTables {
 
   get<Of extends Row>(table: TableName<Of>, key: string): Of | undefined {
     // Most tables are empty, and their size is found in memory. A new key would have to be looked up on disk.
-    const size = this.size(table);
-    if (size === 0) {
+    if (this.size(table) === 0) {
       return undefined;
     }
     const at = rowKey(placeOf(table).rows, key);
-    // Safe: only `put` writes these rows. The only row of a table, such as the clock of the keys, is read again and again.
-    return (size === 1 ? this.rows.shared(at) : this.rows.get(at)) as Of | undefined;
+    // Safe: only `put` writes these rows.
+    return (table === KEY_CLOCK ? this.rows.shared(at) : this.rows.get(at)) as Of | undefined;
   }
 
   first(table: string): Row | undefined {

@@ -11,9 +11,8 @@
 
 import type { KeyStore, StoredKey } from 'zlayer-consensus/extension';
 import { allRowsOf, type EncodedRows } from '../rows/encoded-rows.ts';
-import { type RowKey, rowKey, tablePrefix } from '../rows/state-key.ts';
+import { KEYS_PREFIX, type RowKey, rowKey, tablePrefix } from '../rows/state-key.ts';
 
-const KEYS_PREFIX = tablePrefix('zlayer/keys');
 const SWEEP_PREFIX = tablePrefix('zlayer/key-sweep');
 const COUNTS_KEY = rowKey(SWEEP_PREFIX, 'counts');
 const POSITION_KEY = rowKey(SWEEP_PREFIX, 'position');
@@ -23,6 +22,9 @@ const POSITION_KEY = rowKey(SWEEP_PREFIX, 'position');
  * the table has gained as many rows as it had. Both numbers decide the results of entries.
  */
 const SWEEP = Object.freeze({ everyKeys: 128, rows: 256 });
+
+/** A new key drops at most this many by `maxKeys`, so that a few requests with a mistaken limit lose few keys. */
+const DROPPED_KEYS_MAX = 4;
 
 /** The names are short, because each key stores them. The checksum of the state skips a property named `$packed`. */
 interface KeyValue {
@@ -69,11 +71,12 @@ export class SweptKeys implements KeyStore {
     const at = this.#positionOf(key);
     const before = this.#counts();
     const next = before.next + 1;
-    const first = Math.max(before.first, next - Math.ceil(maxKeys));
+    const first = Math.max(before.first, Math.min(before.first + DROPPED_KEYS_MAX, next - Math.ceil(maxKeys)));
     const addedCount = Number(rows.bytes(at) === null);
     rows.put(at, { n: before.next, e: expiresMs, f: fingerprint, $packed } satisfies KeyValue);
     const removedCount = next % SWEEP.everyKeys === 0 ? this.#sweep(first, nowMs) : 0;
-    rows.put(COUNTS_KEY, { next, first, rows: before.rows + addedCount - removedCount } satisfies Counts);
+    const counts: Counts = { next, first, rows: before.rows + addedCount - removedCount };
+    rows.putShared(COUNTS_KEY, counts);
   }
 
   #positionOf(key: string): RowKey {

@@ -4,7 +4,7 @@
  *
  * ```text
  *   1. for each slice   store its changes as redo rows
- *   2. with the last    store the applied position, the sums and the mark: from here on, the state includes the changes
+ *   2. once             store the applied position, the sums and the mark: from here on, the state includes the changes
  *   3. for each slice   write its changes, remove its redo rows, and move the mark; the last one removes the mark
  * ```
  *
@@ -65,13 +65,11 @@ export async function* writeInSlices(
     const pieces = piecesOf(written.length, slice);
     written.push({ firstKey: slice[0]?.[0], redoKeys: pieces.map(([key]) => key) });
     doneCount += slice.length;
-    if (doneCount < count) {
-      await environment.writeRows(pieces);
-    } else {
-      await environment.write([markAt(written[0]?.firstKey), ...pieces], applied, sums);
-    }
+    await environment.writeRows(pieces);
     yield (REDO_SHARE * doneCount) / count;
   }
+  await environment.write([markAt(written[0]?.firstKey)], applied, sums);
+  yield REDO_SHARE;
   let number = 0;
   for (const slice of slicesOf(changes())) {
     await writeSlice(environment, slice, written[number]?.redoKeys ?? [], written[number + 1]?.firstKey);

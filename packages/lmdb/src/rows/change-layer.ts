@@ -38,7 +38,12 @@ export class ChangeLayer {
   /**
    * The results of `TransactionScope.derive`, by row. A change of the row removes its result, and a rollback removes all.
    */
-  readonly derived: Map<RowKey, unknown> = new Map();
+  readonly derived: Map<RowKey, unknown>;
+
+  /** @param derived - The results of the previous group, if this layer follows it, and will be committed. */
+  constructor(derived: Map<RowKey, unknown> = new Map()) {
+    this.derived = derived;
+  }
 
   get count(): number {
     return this.#changes.size;

@@ -43,6 +43,12 @@ export class EncodedRows {
     this.#scope.set(at, encodeRowValue(value));
   }
 
+  /** Like `put`, for a row that `shared` reads. The value must never change, and must equal its decoded form. */
+  putShared(at: RowKey, value: object): void {
+    this.put(at, value);
+    this.#scope.share(at, value);
+  }
+
   remove(at: RowKey): void {
     this.#scope.set(at, null);
   }

@@ -69,6 +69,9 @@ export const ALL_ROWS: RowRange = Object.freeze({ from: ROW, to: NUMBER, isRever
 export const RECORDS: RowKey = `${ROW}${END}${LIST}${STRING}records${END}`;
 export const RECORDS_RANGE: RowRange = Object.freeze({ from: RECORDS, to: `${RECORDS}${BEYOND}`, isReverse: false });
 
+/** The prefix of the table of idempotency keys, which only their sweep scans. */
+export const KEYS_PREFIX: RowKey = `${ROW}zlayer/keys${END}`;
+
 /** All rows but those of the table with the empty name. */
 export const NAMED_TABLES: RowRange = Object.freeze({ from: `${ROW}${ESCAPED}`, to: NUMBER, isReverse: false });
 

@@ -95,6 +95,9 @@ type RowIterator = Iterator<Row, unknown>;
 /** The maximum size of an encoded value. */
 export const VALUE_BYTES_MAX: number = 256 * 1024 * 1024;
 
+/** The number of rows for which results of `derive` are kept. */
+const DERIVED_MAX = 64;
+
 const SCOPE = Symbol('scope');
 
 const values = new ValueCodec('value');
@@ -152,7 +155,7 @@ export class TransactionScope {
   }
 
   /**
-   * Returns what `derive` makes of a row's encoded value. The requests of a group share the result until the row changes,
+   * Returns what `derive` makes of a row's encoded value. Requests share the result until the row changes,
    * so it must never be modified, and never reach the application. It is for the few rows that each request reads.
    * A result of `undefined` is not shared.
    */
@@ -164,8 +167,17 @@ export class TransactionScope {
       return known;
     }
     const result = derive(this.get(key));
-    this.#changes?.derived.set(key, result);
+    this.share(key, result);
     return result;
+  }
+
+  /** Sets the result of `derive` for a row, as it is now. */
+  share(key: RowKey, result: unknown): void {
+    const derived = this.#changes?.derived;
+    if (derived?.size === DERIVED_MAX) {
+      derived.clear();
+    }
+    derived?.set(key, result);
   }
 
   count(range: RowRange): number {

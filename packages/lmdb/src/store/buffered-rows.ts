@@ -6,7 +6,7 @@ import type { StateEnvironment } from '../disk/state-environment.ts';
 import { RemovedRuns } from '../rows/change-layer.ts';
 import { hashOfRow, NO_ROWS, type RowSum, type RunningSums } from '../rows/row-sums.ts';
 import type { Row, RowChange } from '../rows/sorted-changes.ts';
-import type { RowKey, RowRange } from '../rows/state-key.ts';
+import { KEYS_PREFIX, type RowKey, type RowRange } from '../rows/state-key.ts';
 import type { StateRows } from '../rows/state-transaction.ts';
 import { ChangeWindow } from './change-window.ts';
 import { hashOfKey, NO_SLOT } from './key-index.ts';
@@ -88,7 +88,11 @@ export class BufferedRows implements StateRows {
         this.#removed.onPut(key);
       }
       const hash = hashOfRow(key, value);
-      pending.set(slot === NO_SLOT ? pending.add(key, keyHash, before !== null) : slot, value, hash);
+      const changed = slot === NO_SLOT ? pending.add(key, keyHash, before !== null) : slot;
+      pending.set(changed, value, hash);
+      if (value === null && pending.isStoredAt(changed) && !key.startsWith(KEYS_PREFIX)) {
+        pending.removalCount += 1;
+      }
       sums.addChange(key, hash - (before?.hash ?? 0), (value?.length ?? 0) - (before?.sizeBytes ?? 0));
     }
     this.#lookups.clear();

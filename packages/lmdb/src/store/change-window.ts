@@ -24,8 +24,8 @@ const REMOVED = -1;
 export class ChangeWindow {
   /** The number of changes. */
   count = 0;
-  /** The number of removed rows that scans have had to pass. */
-  passedRemovals = 0;
+  /** The number of stored rows that were removed, and that a scan may have to pass. Its owner counts them. */
+  removalCount = 0;
   readonly #index = new KeyIndex();
   readonly #values = new ValueBuffer();
   #fields = new Float64Array(16 * FIELD_COUNT);
@@ -51,6 +51,11 @@ export class ChangeWindow {
   sumAt(slot: Slot): RowSum | null {
     const sizeBytes = this.#field(slot, FIELD.size);
     return sizeBytes === REMOVED ? null : { hash: this.#field(slot, FIELD.hash), sizeBytes };
+  }
+
+  /** True if the row exists below the window. */
+  isStoredAt(slot: Slot): boolean {
+    return this.#field(slot, FIELD.isStored) === 1;
   }
 
   /** Gives a slot to a row that has none. The row counts as removed until it is set. */
@@ -85,7 +90,7 @@ export class ChangeWindow {
     if (value !== null) {
       this.valueAt(slot)?.set(value);
     }
-    const isStored = this.#field(slot, FIELD.isStored) === 1;
+    const isStored = this.isStoredAt(slot);
     if (!isStored && oldSize === REMOVED && size !== REMOVED) {
       this.#index.list(slot);
       this.count += 1;
@@ -103,9 +108,7 @@ export class ChangeWindow {
   *changesIn(range: RowRange): Generator<RowChange, void> {
     const next = this.#index.cursor(range);
     for (let slot = next(); slot !== NO_SLOT; slot = next()) {
-      const value = this.valueAt(slot);
-      this.passedRemovals += Number(value === null);
-      yield [this.#index.keys[slot] ?? '', value];
+      yield [this.#index.keys[slot] ?? '', this.valueAt(slot)];
     }
   }
 

@@ -173,6 +173,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   async checkFiles(): Promise<void> {
     await this.#opened?.store.scrub();
     await this.#checkLockAndDataFile();
+    await this.#opened?.store.watchRoom();
   }
 
   /**
@@ -353,10 +354,12 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     try {
       environment.onRepeatedWrite = this.#onRepeatedWrite;
       await finishSlicedWrite(environment);
-      return new StateStore(environment, (durationMs) => {
+      const store = new StateStore(environment, (durationMs) => {
         this.#applyWaiting();
         this.#options.onWrite?.(durationMs);
       });
+      await store.measureRoom();
+      return store;
     } catch (error) {
       await environment.close();
       throw error;
@@ -392,7 +395,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   #applySome(commands: Commands<Request, Response>): void {
     const { store } = this.#checkUsable('apply');
     store.check();
-    const changes = new ChangeLayer();
+    const changes = new ChangeLayer(store.derived);
     const startedMs = systemClock.nowMs();
     this.#isApplying = true;
     try {

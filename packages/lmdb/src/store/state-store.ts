@@ -1,14 +1,16 @@
 /** A write-back cache over an LMDB environment: the state on disk, plus the changes that are not written yet. */
 
+import { dirname } from 'node:path';
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
-import { backgroundTimers, heapForStateBytes, hex, systemClock } from 'zlayer-consensus/toolkit';
+import { backgroundTimers, heapForStateBytes, hex, systemClock, systemFileSystem } from 'zlayer-consensus/toolkit';
+import { lmdbError } from '../disk/lmdb-errors.ts';
 import { SLICED_CLUSTER_VERSION, writeInSlices } from '../disk/sliced-write.ts';
 import type { StateEnvironment } from '../disk/state-environment.ts';
 import type { ChangeLayer } from '../rows/change-layer.ts';
 import { checkTotal, type RowSums, RunningSums, sumsOf } from '../rows/row-sums.ts';
 import { mergedChanges, mergedRows, type Row, type RowChange } from '../rows/sorted-changes.ts';
-import { ALL_ROWS, RECORDS, RECORDS_RANGE } from '../rows/state-key.ts';
+import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey } from '../rows/state-key.ts';
 import { CLUSTER_VERSION_RECORD, versionIn } from '../rows/stored-versions.ts';
 import { firstRows, StateView } from '../snapshots/state-snapshot.ts';
 import { BufferedRows } from './buffered-rows.ts';
@@ -52,6 +54,8 @@ const CONVERSION_STEPS = 32;
 export class StateStore {
   readonly environment: StateEnvironment;
   readonly rows: BufferedRows;
+  /** See `ChangeLayer.derived`. Each group passes it on to the next. */
+  readonly derived: Map<RowKey, unknown> = new Map();
   /**
    * True while changes are kept in memory instead of being written, except by `flush`. See `StateMachine.holdWrites`.
    */
@@ -177,10 +181,25 @@ export class StateStore {
       }
       await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
-    // Queries alone can make a write due, and so can a scrub.
-    this.#writeIfFull();
     if (!this.#isRetired) {
       this.check();
+    }
+  }
+
+  /** Reads the free space of the disk, which limits the windows. */
+  async measureRoom(): Promise<void> {
+    const directory = dirname(this.environment.path);
+    const freeBytes = await systemFileSystem.freeBytes(directory).catch((error: unknown) => {
+      throw lmdbError('read the free space', directory, error);
+    });
+    this.#policy.setFreeBytes(freeBytes);
+  }
+
+  /** Writes a large window early if the disk has filled since the last call. */
+  async watchRoom(): Promise<void> {
+    if (this.#policy.needsFreeBytes(this.rows.pending)) {
+      await this.measureRoom();
+      this.#writeIfFull();
     }
   }
 
@@ -202,6 +221,7 @@ export class StateStore {
     this.#scrubDueMs = systemClock.nowMs() + SCRUB_PAUSE_MS;
     // The state's first checksum must be stored even if nothing changes.
     this.isWriteDue ||= total === null;
+    this.#writeIfFull();
   }
 
   #openView(): StateView {
@@ -243,9 +263,9 @@ export class StateStore {
   }
 
   #writeIfFull(): void {
-    const { count, sizeBytes, passedRemovals } = this.rows.pending;
+    const { count, sizeBytes, removalCount } = this.rows.pending;
     const entryCount = this.#applied.lastApplied.index - this.#windowIndex;
-    const window = { count, sizeBytes, passedRemovals, entryCount, applyMs: this.#applyMs };
+    const window = { count, sizeBytes, removalCount, entryCount, applyMs: this.#applyMs };
     const mustWrite = this.isHeld ? this.#policy.overflowsHold(window) : this.isWriteDue || this.#policy.isFull(window);
     if (mustWrite) {
       this.#startWrite();

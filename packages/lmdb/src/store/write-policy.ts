@@ -18,8 +18,8 @@ export interface WindowUsage extends Size {
   readonly entryCount: number;
   /** The time that its entries took to apply, which their replay would take too. */
   readonly applyMs: number;
-  /** The number of its removed rows that scans have had to pass. */
-  readonly passedRemovals: number;
+  /** The number of its removed rows, which scans must pass one by one. */
+  readonly removalCount: number;
 }
 
 /** A window that reaches one of these limits is as large as one LMDB transaction should be. */
@@ -29,10 +29,14 @@ const SMALL_WINDOW = Object.freeze({ entryCount: 4096, count: 8192, sizeBytes: 2
 const LARGE_WINDOW = Object.freeze({ entryCount: 32_768, count: 131_072, sizeBytes: 32 * MIB });
 
 /** The longest time that the entries of one window may take to apply. */
-const WINDOW_APPLY_MS_MAX = 2000;
+const WINDOW_APPLY_MS_MAX = 4000;
 
 /** A large window takes at most this share of the heap's limit. Two of them can be in memory, and half of each is in the heap. */
 const WINDOW_HEAP_SHARE = 1 / 8;
+
+/** At worst, each changed row adds a page to the file. A window may then take this share of the free space. */
+const WINDOW_DISK_SHARE = 1 / 8;
+const PAGE_BYTES = 4096;
 
 /** Rows of this average size share few pages, so a large window would only write them a second time, as redo rows. */
 const LARGE_ROW_BYTES = 1024;
@@ -49,18 +53,27 @@ const HELD_BYTES_MIN = 64 * MIB;
 export class WritePolicy {
   /** True once the state on disk has a cluster version that allows sliced writes. */
   canSlice = false;
-  readonly #large: Size;
+  #large: Size;
 
   /** @param heapBytes - The part of the heap that is available for data. */
   constructor(heapBytes: number) {
     const sizeBytes = Math.min(LARGE_WINDOW.sizeBytes, WINDOW_HEAP_SHARE * heapBytes);
-    this.#large = { count: LARGE_WINDOW.count, sizeBytes };
+    this.#large = { count: SMALL_WINDOW.count, sizeBytes };
+  }
+
+  /** Keeps large windows within the free space of the disk. A node stops writing only when little of it is left. */
+  setFreeBytes(freeBytes: number): void {
+    const count = Math.min(LARGE_WINDOW.count, (WINDOW_DISK_SHARE * freeBytes) / PAGE_BYTES);
+    this.#large = { count: Math.max(SMALL_WINDOW.count, count), sizeBytes: this.#large.sizeBytes };
+  }
+
+  /** True if the window is large enough for the free space to matter. */
+  needsFreeBytes(window: Size): boolean {
+    return this.canSlice && 2 * window.count > SMALL_WINDOW.count;
   }
 
   isFull(window: WindowUsage): boolean {
-    // A scan passes a removed row in less time than a write needs for it, but each further scan does so again.
-    const slowsScans = window.passedRemovals > 4 * Math.max(window.count, SMALL_WINDOW.count);
-    if (slowsScans || window.applyMs >= WINDOW_APPLY_MS_MAX) {
+    if (window.removalCount >= SMALL_WINDOW.count || window.applyMs >= WINDOW_APPLY_MS_MAX) {
       return true;
     }
     const mayGrow = this.canSlice && window.sizeBytes < LARGE_ROW_BYTES * window.count;

@@ -1,10 +1,13 @@
 /** The window of unwritten changes, and the rules for when it is written. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import fs from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
+import { type TestContext, test } from 'node:test';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { StateEnvironment } from '../../src/disk/state-environment.ts';
 import { LmdbStateMachine } from '../../src/index.ts';
 import type { RowRange } from '../../src/rows/state-key.ts';
+import { BufferedRows } from '../../src/store/buffered-rows.ts';
 import { ChangeWindow } from '../../src/store/change-window.ts';
 import { hashOfKey, NO_SLOT } from '../../src/store/key-index.ts';
 import { type WindowUsage, WritePolicy } from '../../src/store/write-policy.ts';
@@ -63,10 +66,12 @@ test('a row that changes again and again takes the memory of one', () => {
 });
 
 function policyOf(heapBytes: number, canSlice = true): WritePolicy {
-  return Object.assign(new WritePolicy(heapBytes), { canSlice });
+  const policy = Object.assign(new WritePolicy(heapBytes), { canSlice });
+  policy.setFreeBytes(1e12);
+  return policy;
 }
 
-const SMALL: WindowUsage = { count: 20_000, sizeBytes: 4 * MIB, entryCount: 5000, applyMs: 100, passedRemovals: 0 };
+const SMALL: WindowUsage = { count: 20_000, sizeBytes: 4 * MIB, entryCount: 5000, applyMs: 100, removalCount: 0 };
 
 test('a window grows beyond one transaction only if it can be sliced, and if its rows are small', () => {
   assert.equal(policyOf(4096 * MIB).isFull(SMALL), false);
@@ -77,8 +82,8 @@ test('a window grows beyond one transaction only if it can be sliced, and if its
 for (const [field, limit] of [
   ['count', 131_072],
   ['entryCount', 32_768],
-  ['applyMs', 2000],
-  ['passedRemovals', 80_001],
+  ['applyMs', 4000],
+  ['removalCount', 8192],
 ] as const) {
   test(`a large window is full at a ${field} of ${limit}`, () => {
     const isFull = (value: number) => policyOf(4096 * MIB).isFull({ ...SMALL, [field]: value });
@@ -101,7 +106,7 @@ test('applies get more room as a sliced write proceeds', () => {
   assert.deepEqual(waits, [true, true, false]);
 });
 
-test('a write starts once the entries of a window have taken two seconds', async (context) => {
+test('a write starts once the entries of a window have taken four seconds', async (context) => {
   let nowMs = 0;
   const machine = new LmdbStateMachine<number, number>({
     directory: makeDirectory(context),
@@ -110,7 +115,7 @@ test('a write starts once the entries of a window have taken two seconds', async
   const replica = await new Replica(machine).open();
   context.mock.method(performance, 'now', () => nowMs);
   const write = context.mock.method(StateEnvironment.prototype, 'write');
-  await replica.apply([1000]);
+  await replica.apply([3000]);
   // The time between entries does not count.
   nowMs += 60_000;
   await replica.apply([999]);
@@ -120,32 +125,50 @@ test('a write starts once the entries of a window have taken two seconds', async
   await machine.close();
 });
 
-test('scans that keep passing removed rows get them written, without a further entry', async (context) => {
-  const written = Promise.withResolvers<void>();
-  let isWatching = false;
-  const machine = new LmdbStateMachine<boolean, null>({
+/** Returns a replica with 20,000 stored rows in a table, and the number of writes that have begun since. */
+async function startWithRows(context: TestContext, name: string) {
+  const machine = new LmdbStateMachine<{ count: number; value?: number }, null>({
     directory: makeDirectory(context),
-    apply(rows, isPut) {
-      for (let key = 1; key <= 5000; key += 1) {
-        isPut ? rows.table('t').put(key, 1) : rows.table('t').remove(key);
+    apply(rows, { count, value }) {
+      for (let key = 0; key < count; key += 1) {
+        value === undefined ? rows.table(name).remove(key) : rows.table(name).put(key, value);
       }
-      rows.table('t').put(0, 1);
       return null;
     },
-    onWrite: () => isWatching && written.resolve(),
   });
   const replica = await new Replica(machine).open();
-  await replica.apply([true]);
+  await replica.apply([{ count: 20_000, value: 1 }]);
   await replica.flush();
-  isWatching = true;
-  await replica.apply([false]);
-  for (let scan = 0; scan < 7; scan += 1) {
-    assert.equal(
-      machine.read((rows) => [...rows.table('t').range()].length),
-      1,
-    );
+  const writes = context.mock.method(BufferedRows.prototype, 'beginWrite');
+  return { machine, replica, writeCount: () => writes.mock.callCount() };
+}
+
+for (const [name, expected] of [
+  ['t', [0, 1]],
+  ['zlayer/keys', [0, 0]],
+] as const) {
+  test(`8,192 removals in the table ${name} start ${expected[1]} writes`, async (context) => {
+    const { machine, replica, writeCount } = await startWithRows(context, name);
+    await replica.apply([{ count: 8191 }]);
+    const before = writeCount();
+    await replica.apply([{ count: 8192 }]);
+    assert.deepEqual([before, writeCount()], expected);
+    await machine.close();
+  });
+}
+
+test('a window is written once it could take an eighth of the free space', async (context) => {
+  const { machine, replica, writeCount } = await startWithRows(context, 't');
+  await replica.apply([{ count: 10_000, value: 2 }]);
+  const counts: number[] = [];
+  for (const pages of [80_008, 80_000]) {
+    const statfs = context.mock.method(fs, 'statfs', async () => ({ bavail: pages, bsize: 4096 }));
+    syncBuiltinESMExports();
+    await machine.checkFiles();
+    statfs.mock.restore();
+    syncBuiltinESMExports();
+    counts.push(writeCount());
   }
-  await machine.checkFiles();
-  await written.promise;
+  assert.deepEqual(counts, [0, 1]);
   await machine.close();
 });

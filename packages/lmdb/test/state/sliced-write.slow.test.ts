@@ -93,7 +93,7 @@ test('a crash after any transaction leaves the old state or the new one', async 
   for (const copy of copies) {
     indexes.push(await checkCopy(context, copy, summaries));
   }
-  assert.deepEqual(indexes, [1, 1, 2, 2, 2, 2]);
+  assert.deepEqual(indexes, [1, 1, 1, 2, 2, 2, 2]);
 });
 
 test('queries see the new state after each transaction', async (context) => {
@@ -106,13 +106,13 @@ test('queries see the new state after each transaction', async (context) => {
   await replica.apply([2]);
   const expected = await summaryOf(replica);
   await replica.flush();
-  assert.deepEqual(await Promise.all(seen), new Array(6).fill(expected));
+  assert.deepEqual(await Promise.all(seen), new Array(7).fill(expected));
   await replica.machine.close();
 });
 
 test('a crash while a start finishes the write loses nothing', async (context) => {
   const { copies, summaries } = await record(context, 8, 8);
-  const [committed = ''] = copies.slice(2);
+  const [committed = ''] = copies.slice(3);
   const later: string[] = [];
   const { writeRows } = StateEnvironment.prototype;
   async function copying(this: StateEnvironment, ...call: Parameters<typeof writeRows>): Promise<void> {
@@ -141,7 +141,7 @@ for (const [lost, keysOf] of [
 ] as const) {
   test(`a start refuses a committed write that has lost ${lost}`, async (context) => {
     const { copies } = await record(context, 8, 8);
-    const [committed = ''] = copies.slice(2);
+    const [committed = ''] = copies.slice(3);
     const environment = await StateEnvironment.open(join(committed, 'state-1'));
     const keys = Array.from(environment.rows(REDO), ([key]) => key);
     await environment.writeRows(keysOf(keys).map((key) => [key, null]));

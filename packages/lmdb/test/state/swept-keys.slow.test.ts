@@ -93,6 +93,12 @@ test('a higher maxKeys brings back no key that was dropped', async (context) => 
   assert.deepEqual(await replica.apply(requests), [1, 2, 3, 4, 2]);
 });
 
+test('one request with a low maxKeys drops only four keys', async (context) => {
+  const { replica } = await start(context);
+  await replica.apply([...range(10).map((at) => keyed(at)), keyed('low', { maxKeys: 1 })]);
+  assert.deepEqual(await replica.apply([keyed(4), keyed(3)]), [5, 13]);
+});
+
 test('forgets no key after any number of earlier ones', async (context) => {
   for (const count of [2 ** 31, 2 ** 32, 2 ** 36, 2 ** 52]) {
     const { replica } = await start(context);
