@@ -18,7 +18,7 @@ import {
 } from 'zlayer-consensus/toolkit';
 import { type RowSums, sumsOf } from '../rows/row-sums.ts';
 import type { Row, RowChange } from '../rows/sorted-changes.ts';
-import type { RowKey, RowRange } from '../rows/state-key.ts';
+import { keyIn, type RowKey, type RowRange } from '../rows/state-key.ts';
 import { decodeAppliedState, encodeAppliedState } from './applied-state.ts';
 import { checkDataFile } from './file-check.ts';
 import {
@@ -46,7 +46,7 @@ const keyEncoder = {
   // Do not use `putKey` here. The `lmdb` package passes buffers with many different V8 shapes, which would make the
   // loop in `putKey` several times as slow for all of its callers.
   writeKey: (key: RowKey, target: Buffer, start: number): number => start + target.write(key, start, 'latin1'),
-  readKey: (source: Buffer, start: number, end: number): RowKey => source.toString('latin1', start, end),
+  readKey: keyIn,
 };
 
 /** Passes on the memory that the `lmdb` package reuses. It would otherwise allocate a buffer for each value. */

@@ -78,18 +78,31 @@ export const NAMED_TABLES: RowRange = Object.freeze({ from: `${ROW}${ESCAPED}`, 
 const NUMBER_BYTES = 8;
 const scratch = new DataView(new ArrayBuffer(NUMBER_BYTES));
 
+/** The methods behind `toString` and `write` of `Buffer`, whose own checks take as long as they do. */
+const { latin1Slice, latin1Write }: Latin1Methods = Buffer.prototype;
+
+interface Latin1Methods {
+  readonly latin1Slice: (this: Uint8Array, start: number, end: number) => string;
+  readonly latin1Write: (this: Uint8Array, text: string, start: number, length: number) => number;
+}
+
 /** Keys below this length are written byte by byte, which is faster than a call into native code. */
 const LONG_KEY_BYTES = 32;
 
 /** Writes the bytes of a key at `start`, and returns the offset after them. */
 export function putKey(key: RowKey, target: Buffer, start: number): number {
   if (key.length >= LONG_KEY_BYTES || start + key.length > target.length) {
-    return start + target.write(key, start, 'latin1');
+    return start + latin1Write.call(target, key, start, Math.min(key.length, target.length - start));
   }
   for (let at = 0; at < key.length; at += 1) {
     target[start + at] = key.charCodeAt(at);
   }
   return start + key.length;
+}
+
+/** Returns the key whose bytes are in `[start, end)`. */
+export function keyIn(source: Uint8Array, start: number, end: number): RowKey {
+  return latin1Slice.call(source, start, end);
 }
 
 /** The common prefix of all keys of a table. */
@@ -164,7 +177,7 @@ function checkedLength(bytes: RowKey): RowKey {
  */
 export function keyBytes(key: StateKey, prefix: RowKey = ''): string {
   const end = buildKey(key, putKey(prefix, roomFor(0, prefix.length), 0));
-  const bytes = built.toString('latin1', 0, end);
+  const bytes = keyIn(built, 0, end);
   built = ROOM;
   return bytes;
 }
