@@ -68,6 +68,17 @@ async function tick(): Promise<void> {
 }
 
 describe('FrameWriter', () => {
+  test('writeFirst sends the first frame of a tick at once, and the others together', async () => {
+    const socket = new SlowSocket();
+    const writer = new FrameWriter(socket, { maxQueueBytes: 100_000 });
+    for (const id of [1, 2, 3]) {
+      writer.writeFirst('small', frame(id, 10));
+    }
+    assert.deepEqual(socket.ids, [1]);
+    await tick();
+    assert.deepEqual([socket.ids, socket.writes], [[1, 2, 3], 2]);
+  });
+
   test('does not report the frames behind a failed write as written', async (t) => {
     const socket = new SlowSocket().on('error', () => undefined);
     t.mock.method(socket, '_write', () => void socket.destroy(new Error('broken pipe')));
