@@ -16,7 +16,12 @@ import { makeDirectory } from './state-kit.ts';
 
 const MIB = 1024 * 1024;
 
-function set(window: ChangeWindow, key: string, value: Uint8Array | null, { isStored = true, hash = hashOfKey(key) } = {}) {
+function set(
+  window: ChangeWindow,
+  key: string,
+  value: Uint8Array | null,
+  { isStored = true, hash = hashOfKey(key) } = {},
+) {
   const slot = window.find(key, hash);
   window.set(slot === NO_SLOT ? window.add(key, hash, isStored) : slot, value, 0);
 }
