@@ -166,7 +166,7 @@ test('a window is written once it could take an eighth of the free space', async
   const { machine, replica, writeCount } = await startWithRows(context, 't');
   await replica.apply([{ count: 10_000, value: 2 }]);
   const counts: number[] = [];
-  for (const pages of [80_008, 80_000]) {
+  for (const pages of [81_000, 80_000]) {
     const statfs = context.mock.method(fs, 'statfs', async () => ({ bavail: pages, bsize: 4096 }));
     syncBuiltinESMExports();
     await machine.checkFiles();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, globSync, renameSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { copyFileSync, globSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { GroupClient } from 'zlayer-groups';
@@ -59,7 +59,12 @@ test('zlayer-sqlite backup refuses the file of a tenant on a running host, and n
   const to = join(temporaryDirectory(), 'copy.db');
   const lines: string[] = [];
   assert.equal(await runCli(['backup', path, '--to', to], (line) => lines.push(line)), 1);
-  assert.match(lines.join(), /is in use, .*zlayer-consensus groups backup/);
+  // The tenant's folder may be a link to another disk.
+  const [folder, moved] = [dirname(path), join(temporaryDirectory(), 'moved')];
+  renameSync(folder, moved);
+  symlinkSync(moved, folder);
+  assert.equal(await runCli(['backup', path, '--to', to], (line) => lines.push(line)), 1);
+  assert.equal(lines.filter((line) => /is in use, .*zlayer-consensus groups backup/.test(line)).length, 2);
 });
 
 test('a forced backup of the last replica has the entries that it has not applied', async (t) => {

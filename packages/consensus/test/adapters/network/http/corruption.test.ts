@@ -32,7 +32,7 @@ interface Link {
 async function openLink(t: TestContext): Promise<Link> {
   const time = new FakeTime({ immediates: 'real' });
   const handler = new RecordingHandler(2);
-  handler.onMessage = ({ reply }) => reply(heartbeatReply(1));
+  handler.onMessage = ({ reply }) => reply(heartbeatReply(handler.messages.items.length));
   const served = await serve(handler, { clock: time, timers: time });
   const changes: Changes = { out: (chunk) => chunk, back: (chunk) => chunk };
   const pass = (from: Socket, to: Socket, direction: keyof Changes): void => {
