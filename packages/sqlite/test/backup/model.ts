@@ -16,6 +16,7 @@ import { Chain } from '../../src/backup/chain.ts';
 import { parseSegmentKey, parseSnapshotKey, partKeys } from '../../src/backup/format.ts';
 import { readSegment } from '../../src/backup/log-source.ts';
 import { CHECK_INTERVAL_MS, Uploader, type UploaderDeps } from '../../src/backup/uploader.ts';
+import { findBrokenSeal } from '../../src/file/seal.ts';
 import {
   type BackupStore,
   listBackups,
@@ -30,6 +31,8 @@ const STEPS = 60;
 const WRITES_MAX = 14;
 const REVERTS_MAX = 2;
 const HOUR_MS = 3_600_000;
+/** The size of the checksum that follows the last page of a restored file. */
+const SEAL_BYTES = 52;
 
 /** Number of events, by kind. */
 export type Tally = Map<string, number>;
@@ -485,7 +488,8 @@ export class BackupModel {
 
   async #restore(options: Omit<RecoverOptions, 'store' | 'to'>): Promise<{ report: RecoveryReport; bytes: Buffer }> {
     const report = await this.#whileReliable(() => recoverDatabase({ ...options, store: this.#store, to: this.#to }));
-    const bytes = readFileSync(this.#to);
+    assert.equal(findBrokenSeal(this.#to), null);
+    const bytes = readFileSync(this.#to).subarray(0, -SEAL_BYTES);
     rmSync(this.#to);
     this.#count('restores');
     const timeMs = options.time?.getTime() ?? Number.POSITIVE_INFINITY;
