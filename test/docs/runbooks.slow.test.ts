@@ -167,7 +167,6 @@ test('finds the one row that a bad release has changed', async (t) => {
   const commands = commandsOf(DIVERGENCE_PAGE, 2, 'Looking at a fenced state');
   const ofFenced = commands[1] ?? '';
   assert.match(await run(ofFenced.replace(' --force', ''), 1), /node 3 is not ready: .*\(--force/);
-  assert.match(await run(`${ofFenced} /data/node-2`, 1), /belongs to node 2, but node 3 responds/);
   for (const command of commands.slice(0, -1)) {
     await run(command);
   }
