@@ -22,6 +22,6 @@ export function appMetrics(status: () => AppStatus): readonly MetricSpec[] {
     },
     effects('pending', 'The effects that are waiting or running, and have not failed.'),
     effects('failing', 'The effects that have failed and will be retried.'),
-    effects('dead', 'The effects that have used up their attempts.'),
+    effects('dead', 'The dead letters: effects that are no longer retried, and failed commands.'),
   ];
 }

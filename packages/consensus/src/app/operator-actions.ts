@@ -4,7 +4,6 @@ import type { CallOptions } from '../base/deadline.ts';
 import { toTaggedJson } from '../data/tagged-json.ts';
 import type { Extension } from '../node/extension.ts';
 import type { ListOptions, OperatorApi } from './operator-api.ts';
-import { checkKey } from './tables.ts';
 
 type Arguments = Readonly<Record<string, unknown>>;
 type Action = (args: Arguments, options: CallOptions) => Promise<object>;
@@ -23,8 +22,8 @@ export function operatorActions(select: (args: Arguments) => OperatorApi): Exten
     (what: string, methodOf: (api: OperatorApi) => OperatorApi['timers']['cancel']): Action =>
     async (args, options) => {
       const { key } = args;
-      checkKey('the key', key);
-      const isFound = await methodOf(select(args))(key, options);
+      // Safe: each method checks the key.
+      const isFound = await methodOf(select(args))(key as string, options);
       if (!isFound) {
         throw new RangeError(`there is no ${what} with the key ${JSON.stringify(key)}`);
       }

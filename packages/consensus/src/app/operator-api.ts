@@ -2,11 +2,13 @@
 
 import { abortable } from '../base/abort.ts';
 import type { CallOptions } from '../base/deadline.ts';
+import { ConsensusError } from '../base/errors.ts';
 import type { EffectQueueStatus } from '../base/telemetry/metrics.ts';
 import { POSITIVE } from '../base/validation.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import type { ReadOptions } from '../node/methods/reader.ts';
 import { queueNameOf } from './effect-queues.ts';
+import { COMMAND_PREFIX, inputOf, LETTERS, type LetterRow, sourceOf, timerOf } from './failed-commands.ts';
 import type { QueueBacklogs } from './queue-backlogs.ts';
 import type { Registry } from './registry.ts';
 import type { Replica } from './replica.ts';
@@ -57,10 +59,20 @@ export interface PendingEffect {
   readonly cursor: string;
 }
 
-/** An effect that has used up its attempts. */
+/** An effect that is no longer retried, or the command of a timer, `onResult` or `onDead` that has thrown. */
 export interface DeadLetter {
+  /** The key of the effect. For a command, `timer:`, `onResult:` or `onDead:`, and the key of its timer or effect. */
   readonly key: string;
+  /** The name of the effect. For a command, `command:` and its name. */
   readonly effect: string;
+  /** Present only for a command. */
+  readonly command?: {
+    readonly name: string;
+    readonly trigger: 'timer' | 'onResult' | 'onDead';
+    /** False if the command has `rollsBack: false`. A retry then repeats the changes that it made before it threw. */
+    readonly isUndone: boolean;
+  };
+  /** The input of the effect or the command. That of `onResult` includes the effect's result. */
   readonly input: unknown;
   readonly attempts: number;
   /** The message of the last failure, and its time in ms since 1970. */
@@ -88,7 +100,7 @@ export interface OperatorApi {
     list(options?: ListOptions): Promise<PendingTimer[]>;
     /** Returns the timer with this key, or `null`. */
     get(key: string, options?: ReadOptions): Promise<PendingTimer | null>;
-    /** Cancels a timer. Resolves with `false` if there is none with this key. */
+    /** Cancels a timer, and deletes its dead letter. Resolves with `false` if this key has neither. */
     cancel(key: string, options?: CallOptions): Promise<boolean>;
   };
   readonly effects: {
@@ -108,7 +120,10 @@ export interface OperatorApi {
   readonly deadLetters: {
     /** Lists the dead letters, the oldest first. */
     list(options?: ListOptions): Promise<DeadLetter[]>;
-    /** Runs the effect again, with the same key and a reset attempt count. Resolves with `false` if it is not dead. */
+    /**
+     * Runs an effect again, with the same key and a reset attempt count. For a command, runs only that command, which stays
+     * a dead letter if it throws again. Resolves with `false` if there is no dead letter with this key.
+     */
     retry(key: string, options?: CallOptions): Promise<boolean>;
     /** Deletes a dead letter. Resolves with `false` if there is none with this key. */
     discard(key: string, options?: CallOptions): Promise<boolean>;
@@ -117,12 +132,13 @@ export interface OperatorApi {
 
 export function operatorApi(
   node: ConsensusNode<unknown, unknown>,
-  { store, registry }: Replica,
+  replica: Replica,
   backlogs: QueueBacklogs,
 ): OperatorApi {
+  const { store, registry } = replica;
   const change =
     (system: 'cancel' | 'retry' | 'discard' | 'discard-pending') => async (key: string, options?: CallOptions) => {
-      checkKey('the key', key);
+      checkKey('the key', system === 'cancel' ? key : sourceOf(key));
       return (await node.propose({ system, key }, options)) === true;
     };
   const list =
@@ -152,8 +168,40 @@ export function operatorApi(
       },
       discard: change('discard-pending'),
     },
-    deadLetters: { list: list(['dead'], deadLetters), retry: change('retry'), discard: change('discard') },
+    deadLetters: {
+      list: list(['dead'], deadLetters),
+      retry: (key, options) =>
+        sourceOf(key) === key ? change('retry')(key, options) : rerun(node, replica, key, options),
+      discard: change('discard'),
+    },
   };
+}
+
+async function rerun(
+  node: ConsensusNode<unknown, unknown>,
+  { store, registry, rehearsals }: Replica,
+  key: string,
+  options: CallOptions | undefined,
+): Promise<boolean> {
+  checkKey('the key', sourceOf(key));
+  const letter = await node.read(() => store.readTables((tables) => tables.get(LETTERS, key)), options);
+  if (letter === undefined) {
+    return false;
+  }
+  const { id, command } = letter;
+  rehearsals.check({ command, input: inputOf(letter) }, timerOf(letter));
+  try {
+    return (
+      (await node.propose(registry.withRollbackChoice({ system: 'rerun', key, id, command }, command), options)) ===
+      true
+    );
+  } catch (error) {
+    const hasThrownAgain = ConsensusError.is(error) && error.code === 'APPLY_FAILED';
+    if (hasThrownAgain) {
+      return true;
+    }
+    throw error;
+  }
 }
 
 function pendingTimer(row: TimerRow): PendingTimer {
@@ -184,15 +232,34 @@ function pendingEffects({ effects }: Registry, tables: ReadTables, limit: number
 }
 
 function deadLetters(tables: ReadTables, limit: number, after?: Position): DeadLetter[] {
-  return firstEffects(tables, 'dead', limit, after).map(({ key, effect, $packed, failures, error, dueMs, cursor }) => ({
+  const effects = firstEffects(tables, 'dead', limit, after).map(
+    ({ key, effect, $packed, failures, error, dueMs, cursor }) => ({
+      key,
+      effect,
+      input: unpack($packed),
+      attempts: failures,
+      error: error ?? '',
+      failedAtMs: dueMs,
+      cursor,
+    }),
+  );
+  return [...effects, ...firstRows(tables, LETTERS, limit, after).map(failedCommand)]
+    .sort((a, b) => a.failedAtMs - b.failedAtMs || (a.key < b.key ? -1 : 1))
+    .slice(0, limit);
+}
+
+function failedCommand(row: LetterRow): DeadLetter {
+  const { key, command: name, trigger, isUndone, failures, error, dueMs } = row;
+  return {
     key,
-    effect,
-    input: unpack($packed),
+    effect: COMMAND_PREFIX + name,
+    command: { name, trigger, isUndone },
+    input: inputOf(row),
     attempts: failures,
-    error: error ?? '',
+    error: String(unpack(error.$packed)),
     failedAtMs: dueMs,
-    cursor,
-  }));
+    cursor: cursorOf('dead', row),
+  };
 }
 
 function firstEffects(

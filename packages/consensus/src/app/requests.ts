@@ -76,10 +76,22 @@ export type SystemRequest =
    * next leader waits that long before it tries again.
    */
   | (EffectId & { readonly system: 'attempt'; readonly unfinished: number; readonly retryAfterMs: number | null })
-  | (EffectOutcome & { readonly system: 'succeed'; readonly result: unknown })
+  | (EffectOutcome & {
+      readonly system: 'succeed';
+      readonly result: unknown;
+      /** An `onResult` that must not run now, and why. It becomes a dead letter. From cluster version 8 on. */
+      readonly refused?: { readonly command: string; readonly error: string };
+    })
   /** Records a failed attempt. If `retryAfterMs` is `null`, the effect becomes a dead letter. */
   | (EffectOutcome & { readonly system: 'fail'; readonly error: string; readonly retryAfterMs: number | null })
   | { readonly system: 'retry' | 'discard' | 'discard-pending'; readonly key: string }
+  /** Runs the command of a dead letter again. It names the command, so that a leader which lacks it refuses. */
+  | (RollbackChoice & {
+      readonly system: 'rerun';
+      readonly key: string;
+      readonly id: LogIndex;
+      readonly command: string;
+    })
   /** Responds with the stored outcome of an earlier call, and changes nothing. See `idempotency.ts`. */
   | { readonly system: 'repeat'; readonly response: Packed };
 
@@ -95,6 +107,7 @@ export const SYSTEM_REQUESTS: ReadonlySet<unknown> = new Set<SystemRequest['syst
   'retry',
   'discard',
   'discard-pending',
+  'rerun',
   'repeat',
 ]);
 

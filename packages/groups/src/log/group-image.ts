@@ -53,7 +53,7 @@ export interface SavedState {
 
 /** The timers and effects of a replica that need an operator. */
 export interface StuckWork {
-  /** The number of dead letters of each effect that has any. A dead letter is a run that has used up its attempts. */
+  /** The number of dead letters of each effect or `command:NAME` that has any. */
   readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
   /** Why pending work cannot run; otherwise `null`. */
   readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;

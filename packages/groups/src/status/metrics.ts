@@ -82,7 +82,7 @@ export function hostMetrics(read: () => GroupMetrics): readonly MetricSpec[] {
  * both.
  */
 export function deadLetterMetric(read: () => ReadonlyMap<string, number>): MetricSpec {
-  const description = 'The effects that have used up their attempts.';
+  const description = 'The dead letters: effects that are no longer retried, and failed commands.';
   return {
     name: 'effects.dead',
     type: 'gauge',

@@ -69,6 +69,8 @@ export type NodeEvent =
       readonly isDead: boolean;
       readonly error: unknown;
     }
+  /** An effect has succeeded, but the leader has refused its `onResult`, which is now a dead letter. `key` is the effect's. */
+  | { readonly type: 'command-refused'; readonly command: string; readonly key: string; readonly error: unknown }
   /** An effect has succeeded, but its result is too large or not plain data. `onResult` receives `undefined` instead. */
   | { readonly type: 'effect-result-dropped'; readonly effect: string; readonly key: string; readonly error: unknown }
   /** The `queueOf` of an effect has thrown, or returned neither a string nor a number. Emitted once for each effect. */

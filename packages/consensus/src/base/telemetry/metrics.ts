@@ -28,11 +28,14 @@ export interface AppStatus {
   /** One of the timers that the leader cannot fire, with the reason; `null` if none is known. */
   readonly failingTimer: { readonly key: string; readonly command: string; readonly error: string } | null;
   /**
-   * When the next attempt of an effect is due, in ms since 1970 by the log's time; `null` if no effect with a handler
+   * When the next attempt of an effect is due, in ms since 1970 by the log's time; `null` if no effect that can run
    * is pending or failing.
    */
   readonly nextEffectMs: number | null;
-  /** Every effect that is defined or has been emitted, sorted by name. */
+  /**
+   * Every effect that is defined or has been emitted, sorted by name. They are followed by `command:NAME` for each command
+   * that has dead letters, because it has failed for a timer, or as `onResult` or `onDead`.
+   */
   readonly effects: readonly EffectStatus[];
 }
 

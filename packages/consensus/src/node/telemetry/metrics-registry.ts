@@ -35,6 +35,7 @@ const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
   'action-requested',
   'action-completed',
   'effect-failed',
+  'command-refused',
   'effect-result-dropped',
   'timer-delayed',
   'command-rejected',
