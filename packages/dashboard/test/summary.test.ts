@@ -18,6 +18,7 @@ const withApp = (nextTimerMs: number, failing: number, dead: number, nextTimerHa
       nextTimerHasGrace,
       failingTimer: null,
       nextEffectMs: null,
+      nextKeyExpiryMs: null,
       effects: [{ name: 'mail', pending: 5, failing, dead }],
     },
   });

@@ -4,9 +4,12 @@
  * A leader that has just started, or a group that has just woken, cannot tell downtime from a wall clock that has leapt
  * ahead. Timers must trust the clock, but a key may safely be kept for longer. So if two consecutive keyed calls have
  * different terms, the time between them counts only up to half of a key's guaranteed life. The rest goes to the offset.
+ *
+ * From cluster version 8 on, the leader also advances the clock while there are keys but no keyed calls. After two such
+ * halves, every key has had its guaranteed life. The clock is then *unguarded*: until the next keyed call, all time counts.
  */
 
-import type { Idempotency } from './requests.ts';
+import type { Retention } from './requests.ts';
 import { KEYS, KEYS_BY_AGE, type ReadTables, type Row, type TableName, type Tables } from './tables.ts';
 
 /** A position in the log. */
@@ -15,12 +18,12 @@ interface Moment {
   readonly timeMs: number;
 }
 
-/** The term and the time of a recent keyed call. */
+/** The term and the time of a recent keyed call, or of the leader's last request to expire keys. */
 interface ClockRow extends Row, Moment {
   readonly offsetMs: number;
+  /** Only after such a request: the time that has counted since the last keyed call. */
+  readonly idleMs?: number;
 }
-
-type Retention = Pick<Idempotency, 'retentionMs' | 'room'>;
 
 const KEY_CLOCK: TableName<ClockRow> = 'key-clock';
 const ROW_KEY = 'clock';
@@ -41,6 +44,29 @@ export function advanceKeyClock(tables: Tables, now: Moment, retention: Retentio
   return now.timeMs - offsetMs;
 }
 
+/** Like `advanceKeyClock`, for a request that stores no key. */
+export function advanceIdleKeyClock(tables: Tables, now: Moment, retention: Retention): number {
+  const previous = tables.get(KEY_CLOCK, ROW_KEY) ?? momentOfNewestKey(tables, now, retention);
+  const offsetMs = offsetAt(now, previous, retention);
+  const countedMs = now.timeMs - offsetMs - (previous.timeMs - previous.offsetMs);
+  const idleMs = (previous.idleMs ?? 0) + countedMs;
+  tables.put(KEY_CLOCK, { key: ROW_KEY, dueMs: 0, term: now.term, timeMs: now.timeMs, offsetMs, idleMs });
+  return now.timeMs - offsetMs;
+}
+
+/**
+ * Returns the log time at which `advanceIdleKeyClock` must next be called, so that the clock shows `keyMs` without delay,
+ * even if the term changes.
+ */
+export function nextAdvanceMs(tables: ReadTables, keyMs: number, retention: Retention): number {
+  const row = tables.get(KEY_CLOCK, ROW_KEY);
+  if (row === undefined) {
+    return keyMs;
+  }
+  const reachedMs = keyMs + row.offsetMs;
+  return isUnguarded(row, retention) ? reachedMs : Math.min(reachedMs, row.timeMs + gapMaxMs(retention));
+}
+
 /** Estimates what `advanceKeyClock` would return. */
 export function readKeyClock(tables: ReadTables, now: Moment, retention: Retention): number {
   const row = tables.get(KEY_CLOCK, ROW_KEY);
@@ -54,12 +80,19 @@ export function needsTick(tables: ReadTables, now: Moment, retention: Retention)
 }
 
 function isOutdated(row: ClockRow, now: Moment, retention: Retention): boolean {
-  return row.term !== now.term || now.timeMs - row.timeMs >= PRECISION * gapMaxMs(retention);
+  return (
+    row.idleMs !== undefined || row.term !== now.term || now.timeMs - row.timeMs >= PRECISION * gapMaxMs(retention)
+  );
 }
 
 function offsetAt(now: Moment, previous: Omit<ClockRow, keyof Row>, retention: Retention): number {
-  const excessMs = now.term === previous.term ? 0 : now.timeMs - previous.timeMs - gapMaxMs(retention);
+  const countsFully = now.term === previous.term || isUnguarded(previous, retention);
+  const excessMs = countsFully ? 0 : now.timeMs - previous.timeMs - gapMaxMs(retention);
   return previous.offsetMs + Math.max(0, excessMs);
+}
+
+function isUnguarded({ idleMs = 0 }: Pick<ClockRow, 'idleMs'>, retention: Retention): boolean {
+  return idleMs >= 2 * gapMaxMs(retention);
 }
 
 function gapMaxMs({ retentionMs, room }: Retention): number {

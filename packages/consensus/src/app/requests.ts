@@ -37,6 +37,9 @@ export interface KeyLimits {
   readonly room?: { readonly keys: number; readonly keptMs: number };
 }
 
+/** The limits that decide how the keys age. */
+export type Retention = Pick<KeyLimits, 'retentionMs' | 'room'>;
+
 /** The idempotency key of a call. */
 export interface Idempotency extends KeyLimits {
   readonly key: string;
@@ -59,7 +62,7 @@ export type NextTime = number | null | 'unknown';
 
 /**
  * A request from the leader or an operator. Clients cannot make these requests. Applying the same request twice has no
- * further effect.
+ * further effect on the application.
  */
 export type SystemRequest =
   | (RollbackChoice & {
@@ -92,6 +95,8 @@ export type SystemRequest =
       readonly id: LogIndex;
       readonly command: string;
     })
+  /** Advances the clock of the idempotency keys, and removes some that have expired. From cluster version 8 on. */
+  | (Retention & { readonly system: 'expire-keys' })
   /** Responds with the stored outcome of an earlier call, and changes nothing. See `idempotency.ts`. */
   | { readonly system: 'repeat'; readonly response: Packed };
 
@@ -108,6 +113,7 @@ export const SYSTEM_REQUESTS: ReadonlySet<unknown> = new Set<SystemRequest['syst
   'discard',
   'discard-pending',
   'rerun',
+  'expire-keys',
   'repeat',
 ]);
 

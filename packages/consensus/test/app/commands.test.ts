@@ -173,6 +173,7 @@ describe('commands and queries', () => {
       nextTimerHasGrace: false,
       failingTimer: null,
       nextEffectMs: null,
+      nextKeyExpiryMs: null,
       effects,
     });
     assert.deepEqual(failures, []);

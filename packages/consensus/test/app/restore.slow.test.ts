@@ -56,3 +56,25 @@ test('after a restore, a pending effect keeps its key, and the effects of repeat
   const keyCounts = Object.fromEntries([...deliveries].map(([input, keys]) => [input, new Set(keys).size]));
   assert.deepEqual(keyCounts, { pending: 1, result: 2, [`alarm ${atMs}`]: 2 });
 });
+
+test('a restored node makes no first write for its expired keys, and removes them afterwards', async (t) => {
+  const { command, define } = appBuilder(() => ({ count: 0 }));
+  const app = define({ commands: { add: command({ run: (state) => ++state.count }) }, keyRetentionMs: 1000 });
+  const [root, [address = '']] = [temporaryDirectory(), await freeAddresses(1)];
+  const [restored, file] = [join(root, 'restored'), join(root, 'backup')];
+  const options = { id: 1, address, peers: [address], logger: SILENT, app };
+  const original = await startNode({ ...options, directory: join(root, 'original') });
+  t.after(() => original.shutdown());
+  await original.commands.add(undefined, { idempotencyKey: 'a' });
+  await backUpNode(original, { file });
+  await original.shutdown();
+  await restoreBackup({ file, directory: restored, nodeId: 1, address });
+
+  const node = await startNode({ ...options, directory: restored });
+  t.after(() => node.shutdown());
+  const dueMs = () => node.metrics().app?.nextKeyExpiryMs;
+  await until(() => Date.now() > (dueMs() ?? 0) + 1000);
+  assert.ok(node.raft.runtime.restoreCheck.isTentative);
+  await node.commands.add();
+  await until(() => dueMs() === null);
+});

@@ -3,8 +3,8 @@
  * further row, as in an index by age, would change another page when the key is stored, and another when it is dropped.
  *
  * Keys are numbered in the order in which they are stored. A key is *dead* once it has expired, or once `maxKeys` newer ones
- * exist. A *sweep* passes through the table in key order, a little with each new key, and removes the dead rows, which so
- * share their pages. No memory depends on the number of keys, and a start reads none of them.
+ * exist. A *sweep* passes through the table in key order, a little with each new key or when the leader asks for it, and removes
+ * the dead rows, which so share their pages. No memory depends on the number of keys, and a start reads none of them.
  *
  * The rows are a stored format: see docs/internals/formats.md.
  */
@@ -41,9 +41,22 @@ interface Counts {
   readonly next: number;
   readonly first: number;
   readonly rows: number;
+  /** No row expires before `from` or after `to`. */
+  readonly from: number;
+  readonly to: number;
+  /** The earliest expiry of the rows that the current pass has kept, or that were added during it. It is the next `from`. */
+  readonly passed: number;
 }
 
-const NO_KEYS: Counts = Object.freeze({ next: 0, first: 0, rows: 0 });
+const NEVER_MS = Number.MAX_SAFE_INTEGER;
+const NO_KEYS: Counts = Object.freeze({ next: 0, first: 0, rows: 0, from: NEVER_MS, to: 0, passed: NEVER_MS });
+
+/** The sweep does not decode the outcome of a row that is larger than this. */
+const DECODED_BYTES_MAX = 512;
+
+/** The encoded name of the last field of a `KeyValue`, and an encoded empty string. */
+const OUTCOME_NAME = Buffer.from('\xa7$packed', 'latin1');
+const EMPTY_STRING = Uint8Array.of(0xa0);
 
 export class SweptKeys implements KeyStore {
   readonly #rows: EncodedRows;
@@ -57,6 +70,11 @@ export class SweptKeys implements KeyStore {
   get size(): number {
     const { next, first, rows } = this.#counts();
     return Math.min(rows, next - first);
+  }
+
+  get expiry(): KeyStore['expiry'] {
+    const { rows, from, to } = this.#counts();
+    return rows === 0 ? null : { firstMs: from, lastMs: to };
   }
 
   find(key: string): StoredKey | undefined {
@@ -74,9 +92,22 @@ export class SweptKeys implements KeyStore {
     const first = Math.max(before.first, Math.min(before.first + DROPPED_KEYS_MAX, next - Math.ceil(maxKeys)));
     const addedCount = Number(rows.bytes(at) === null);
     rows.put(at, { n: before.next, e: expiresMs, f: fingerprint, $packed } satisfies KeyValue);
-    const removedCount = next % SWEEP.everyKeys === 0 ? this.#sweep(first, nowMs) : 0;
-    const counts: Counts = { next, first, rows: before.rows + addedCount - removedCount };
-    rows.putShared(COUNTS_KEY, counts);
+    const counts: Counts = {
+      next,
+      first,
+      rows: before.rows + addedCount,
+      from: Math.min(before.from, expiresMs),
+      to: Math.max(before.to, expiresMs),
+      passed: Math.min(before.passed, expiresMs),
+    };
+    rows.putShared(COUNTS_KEY, next % SWEEP.everyKeys === 0 ? this.#step(counts, nowMs) : counts);
+  }
+
+  sweep(nowMs: number): void {
+    const counts = this.#counts();
+    if (counts.rows > 0 && counts.from <= nowMs) {
+      this.#rows.putShared(COUNTS_KEY, this.#step(counts, nowMs));
+    }
   }
 
   #positionOf(key: string): RowKey {
@@ -87,12 +118,12 @@ export class SweptKeys implements KeyStore {
   }
 
   #counts(): Counts {
-    // Safe: only `add` writes this row.
+    // Safe: only this class writes this row.
     return (this.#rows.shared(COUNTS_KEY) as Counts | undefined) ?? NO_KEYS;
   }
 
-  /** Examines the next rows, and returns how many it has removed. At the end of the table, the next step starts again. */
-  #sweep(first: number, nowMs: number): number {
+  /** Examines the next rows, and returns the new counts. At the end of the table, the next step starts again. */
+  #step(counts: Counts, nowMs: number): Counts {
     const rows = this.#rows;
     const table = allRowsOf(KEYS_PREFIX);
     // Safe: only this method writes the row.
@@ -100,6 +131,7 @@ export class SweptKeys implements KeyStore {
     const from: RowKey = position === undefined ? table.from : table.from + Buffer.from(position).toString('latin1');
     let examinedCount = 0;
     let removedCount = 0;
+    let { passed } = counts;
     let nextAt = table.from;
     for (const [at, bytes] of rows.range({ ...table, from }, SWEEP.rows + 1)) {
       if (examinedCount === SWEEP.rows) {
@@ -108,13 +140,26 @@ export class SweptKeys implements KeyStore {
       }
       examinedCount += 1;
       // Safe: only `add` writes these rows.
-      const { n: number, e: expiresMs } = rows.decode(bytes) as KeyValue;
-      if (number < first || expiresMs <= nowMs) {
+      const { n: number, e: expiresMs } = rows.decode(withoutLargeOutcome(bytes)) as KeyValue;
+      if (number < counts.first || expiresMs <= nowMs) {
         rows.remove(at);
         removedCount += 1;
+      } else {
+        passed = Math.min(passed, expiresMs);
       }
     }
     rows.put(POSITION_KEY, new Uint8Array(Buffer.from(nextAt.slice(table.from.length), 'latin1')));
-    return removedCount;
+    const hasEnded = nextAt === table.from;
+    const bounds = hasEnded ? { from: passed, passed: NEVER_MS } : { passed };
+    return { ...counts, rows: counts.rows - removedCount, ...bounds };
   }
+}
+
+/** A step cannot end after a number of bytes instead, because the size of an outcome may differ between nodes. */
+function withoutLargeOutcome(bytes: Uint8Array): Uint8Array {
+  if (bytes.byteLength <= DECODED_BYTES_MAX) {
+    return bytes;
+  }
+  const nameAt = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).indexOf(OUTCOME_NAME);
+  return Buffer.concat([bytes.subarray(0, nameAt + OUTCOME_NAME.length), EMPTY_STRING]);
 }

@@ -5,6 +5,7 @@ import { appBuilder } from 'zlayer-consensus/app';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { StateEnvironment } from '../../src/disk/state-environment.ts';
 import { lmdbApp, type StateReadTransaction, type StateTransaction } from '../../src/index.ts';
+import { EncodedRows } from '../../src/rows/encoded-rows.ts';
 import { Replica } from './replica.ts';
 import { makeDirectory } from './state-kit.ts';
 
@@ -12,8 +13,10 @@ const { command, define } = appBuilder<StateTransaction, StateReadTransaction>()
 const app = define({
   commands: {
     index: command({ run: (_state, _input: undefined, { logId }) => logId.index }),
+    large: command({ run: (_state, _input: undefined) => 'é$packed'.repeat(5000) }),
     age: command({
-      run: (state, next: number) => state.table('zlayer/key-sweep').put('counts', { next, first: next, rows: 0 }),
+      run: (state, next: number) =>
+        state.table('zlayer/key-sweep').put('counts', { next, first: next, rows: 0, from: 0, to: 0, passed: 0 }),
     }),
   },
 });
@@ -87,6 +90,30 @@ test('removes expired keys faster than new ones arrive', async (context) => {
   assert.ok(rowCount('zlayer/keys') < 1000, `${rowCount('zlayer/keys')} rows`);
 });
 
+test("the leader's steps remove the expired keys, 256 at a time, and keep the others", async (context) => {
+  const { replica, rowCount } = await start(context);
+  await replica.apply(range(1000).map((at) => keyed(at, { retentionMs: at % 10 === 0 ? 1e9 : 2000 })));
+  replica.index += 5000;
+  const counts = [rowCount('zlayer/keys')];
+  for (const _step of range(6)) {
+    await replica.apply([{ system: 'expire-keys', retentionMs: 2000 }]);
+    counts.push(rowCount('zlayer/keys'));
+  }
+  assert.ok(counts.every((count, at) => (counts[at - 1] ?? count) - count <= 256));
+  assert.deepEqual([counts[0], counts.at(-1)], [1000, 100]);
+  assert.deepEqual(await replica.apply([keyed(10)]), [11]);
+});
+
+test('a step does not decode large outcomes', async (context) => {
+  const { replica, rowCount } = await start(context);
+  await replica.apply(range(20).map((at) => ({ ...keyed(at, { retentionMs: at < 5 ? 1e9 : 100 }), command: 'large' })));
+  replica.index += 1000;
+  const decode = context.mock.method(EncodedRows.prototype, 'decode');
+  await replica.apply([{ system: 'expire-keys', retentionMs: 100 }]);
+  assert.ok(decode.mock.calls.every(({ arguments: [bytes] }) => bytes.byteLength < 200));
+  assert.equal(rowCount('zlayer/keys'), 5);
+});
+
 test('a higher maxKeys brings back no key that was dropped', async (context) => {
   const { replica } = await start(context);
   const requests = [keyed('a', { maxKeys: 1 }), keyed('b', { maxKeys: 1 }), keyed('c'), keyed('a'), keyed('b')];
@@ -129,7 +156,7 @@ test('the stored rows have the format of version 8', async (context) => {
   assert.deepEqual(rows, [
     ['1126', { n: 126, e: 627, f: 'f', $packed: '\x01\x7f' }],
     ['1127', { n: 127, e: 628, f: 'f', $packed: '\x01\xd2\0\0\0\x80' }],
-    ['counts', { next: 128, first: 126, rows: 2 }],
+    ['counts', { next: 128, first: 126, rows: 2, from: 501, to: 628, passed: UNLIMITED }],
     ['position', new Uint8Array()],
   ]);
 });
