@@ -79,7 +79,9 @@ for (const [name, product] of productsOf(RELEASE)) {
     const directory = join(copyOf(t, join(recorded, 'products')), name);
     assert.equal(formatOf(directory), 7);
     const { entries } = await inspectStorage({ directory, fromIndex: 1, limit: 1000, openStateReader });
-    const upgradeAt = entries.findIndex(({ payload }) => Buffer.from(payload).includes(Buffer.from(encodeUpgrade(7))));
+    const upgradeAt = entries.findIndex(({ payload }) =>
+      Buffer.from(payload).includes(Buffer.from(encodeUpgrade(7, { uniqueId: () => '' }))),
+    );
     assert.ok(upgradeAt > 0, 'the log has no entries before the upgrade');
     const node = await product.start(singleNode(directory, (await freeAddresses(1))[0] ?? ''));
     assert.deepEqual(await node.list().finally(node.stop), ['a', 'b', 'c', 'd']);

@@ -1,9 +1,14 @@
 /** Random numbers and IDs that are the same on every node. The algorithms must never change, or replicas diverge. */
 
 import { createHash } from 'node:crypto';
+import { secretBytes, secretOf, seedOf } from '../base/entry-secret.ts';
 import type { ApplyContext } from '../base/ports/apply-function.ts';
+import { runningSecret } from '../base/system/entry-globals.ts';
 
-/** Deterministic randomness. Anyone who knows a request's context can predict it, so never use it for secrets. */
+/**
+ * Randomness that is the same on every node. From cluster version 8 on, it is derived from a secret of the cluster, so only
+ * those who can read a node's disk or a backup can predict it.
+ */
 export interface DeterministicRandom {
   /** Returns a number in [0, 1), like `Math.random`. */
   random(): number;
@@ -29,13 +34,18 @@ export interface DeterministicRandom {
  *
  * @param context - The third argument of `apply`.
  */
-export function seededRandom({ logId, timeMs, version, nonce }: ApplyContext): DeterministicRandom {
-  // The seed includes the version, because the migrations of several versions may run at the same position.
-  const seed = `${logId.term}:${logId.index}:${timeMs}:${version}:${nonce}`;
+export function seededRandom(context: ApplyContext): DeterministicRandom {
+  // A context that was kept in the state has lost its secret on the nodes that have since loaded a snapshot.
+  const secret = runningSecret() ?? secretOf(context);
+  const at = { logId: context.logId, timeMs: context.timeMs, version: context.version, nonce: context.nonce };
   let count = 0;
   const next = (): Buffer => {
     count += 1;
-    return createHash('sha256').update(`${seed}:${count}`).digest();
+    return secret === null
+      ? createHash('sha256')
+          .update(`${seedOf(at)}:${count}`)
+          .digest()
+      : secretBytes(secret, at, count);
   };
   return {
     random: () => next().readUIntBE(0, 6) / 2 ** 48,

@@ -7,6 +7,9 @@ import { openChecksummed } from './checksummed-bytes.ts';
 /** The name of the record that stores the cluster version. */
 export const CLUSTER_VERSION_RECORD = 'cluster';
 
+/** The name of the record that stores the cluster's secret. */
+export const SECRET_RECORD = 'secret';
+
 /** The prefix of the `codecId` of a snapshot that has records. */
 export const SESSIONS_FORMAT = 'client-sessions/1+';
 

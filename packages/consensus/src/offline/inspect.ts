@@ -8,7 +8,7 @@ import type { StoreIdentity } from '../base/ports/log-store.ts';
 import type { RecoveryPlan } from '../base/storage/recovery-plan.ts';
 import { COUNT, checkOptions, required, STRING } from '../base/validation.ts';
 import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from '../codec/batch.ts';
-import { requestIn } from '../codec/session-bytes.ts';
+import { requestIn, withoutSecret } from '../codec/session-bytes.ts';
 import type { Entry, EntryKind } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
@@ -220,7 +220,7 @@ function inspectEntry({ logId, kind, count, timeMs, payload, membership }: Entry
     kind,
     timeMs,
     sizeBytes: (position === 0 ? headerBytes : 0) + REQUEST_PREFIX_BYTES + request.byteLength,
-    payload: requestIn(request) ?? request,
+    payload: requestIn(request) ?? withoutSecret(request),
     membership,
   }));
 }

@@ -5,7 +5,7 @@
 
 import { types } from 'node:util';
 import type { StateRecord } from '../base/ports/state-machine.ts';
-import { CLUSTER_VERSION_RECORD } from '../codec/snapshot-records.ts';
+import { CLUSTER_VERSION_RECORD, SECRET_RECORD } from '../codec/snapshot-records.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import { ValueCodec } from '../data/msgpack-codec.ts';
 import { toTaggedJson } from '../data/tagged-json.ts';
@@ -84,10 +84,11 @@ export function* rowsOfValue(state: unknown): Generator<StateRow, void> {
 
 /**
  * Returns the row for one of the library's own records. Returns no row for the cached response of a session, which may
- * differ between equal states, and none for the cluster version, so that an upgrade of the library changes no rows.
+ * differ between equal states, and none for the cluster version, so that an upgrade of the library changes no rows. The
+ * secret is left out too, because people pass these rows around.
  */
 export function rowsOfRecord([name, bytes]: StateRecord): StateRow[] {
-  const isOmitted = name.includes('/') || name === CLUSTER_VERSION_RECORD;
+  const isOmitted = name.includes('/') || name === CLUSTER_VERSION_RECORD || name === SECRET_RECORD;
   return isOmitted ? [] : [{ path: [{ record: name }], value: Buffer.from(bytes ?? []).toString('hex') }];
 }
 

@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../test/support/until.ts';
 import { appBuilder } from '../../src/app/index.ts';
-import { backUpNode, restoreBackup } from '../../src/offline/index.ts';
+import { secretOf } from '../../src/base/entry-secret.ts';
+import { backUpNode, inspectState, inspectStorage, restoreBackup } from '../../src/offline/index.ts';
 import { startNode } from '../../src/start/start-node.ts';
 import { SILENT } from '../support/cluster.ts';
 
@@ -77,4 +79,27 @@ test('a restored node makes no first write for its expired keys, and removes the
   assert.ok(node.raft.runtime.restoreCheck.isTentative);
   await node.commands.add();
   await until(() => dueMs() === null);
+});
+
+test('neither inspect, the metrics nor the log messages show the secret of the cluster', async (t) => {
+  const { command, define } = appBuilder(() => ({}));
+  const app = define({ commands: { tell: command({ run: (_state, _input, context) => secretOf(context) }) } });
+  const [root, [address = '']] = [temporaryDirectory(), await freeAddresses(1)];
+  const [directory, file] = [join(root, 'data'), join(root, 'backup')];
+  const shown: unknown[] = [];
+  const log = (...parts: unknown[]): void => void shown.push(parts);
+  const logger = { debug: log, info: log, warn: log, error: log };
+  const node = await startNode({ id: 1, address, peers: [address], directory, logger, app });
+  t.after(() => node.shutdown());
+  const secret = String((await node.commands.tell()).value);
+  await backUpNode(node, { file });
+  shown.push(node.metrics(), node.health());
+  await node.shutdown();
+
+  const { entries } = await inspectStorage({ directory, fromIndex: 1, limit: 100 });
+  const payloads = entries.map(({ payload }) => Buffer.from(payload).toString('latin1'));
+  assert.ok(payloads.includes('\x07\x08\0\0\0'), 'the upgrade is listed');
+  shown.push(payloads, await Array.fromAsync((await inspectState({ path: file })).rows));
+  const text = inspect(shown, { depth: null, maxArrayLength: null, maxStringLength: null });
+  assert.ok(secret.length >= 64 && !text.includes(secret) && !text.includes(Buffer.from(secret).toString('hex')));
 });

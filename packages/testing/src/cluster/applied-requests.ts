@@ -11,6 +11,8 @@ export interface Applied {
   readonly version: number;
   /** The `nonce` of the request's `ApplyContext`; 0 until a state machine has received the request. */
   nonce: number;
+  /** The `logId` of that context, which also carries the cluster's secret. */
+  logId: AppliedState['lastApplied'];
   clusterVersion: number;
   /** The command of an application that the request ran, and the first release that ran it. */
   command: { readonly name: string; readonly release: object } | null;
@@ -78,7 +80,15 @@ export class AppliedRequests {
 
   #add(position: AppliedState | undefined, version: number, requestFor: Applied['requestFor']): void {
     if (position !== undefined && !this.#applied.has(position.lastApplied.index)) {
-      const applied = { position, version, clusterVersion: 1, nonce: 0, command: null, requestFor };
+      const applied = {
+        position,
+        version,
+        clusterVersion: 1,
+        nonce: 0,
+        logId: position.lastApplied,
+        command: null,
+        requestFor,
+      };
       this.#applied.set(position.lastApplied.index, applied);
     }
   }
@@ -101,6 +111,7 @@ export class AppliedRequests {
           const applied = this.#applied.get(command.context.logId.index);
           if (applied !== undefined) {
             applied.nonce = command.context.nonce;
+            applied.logId = command.context.logId;
             applied.clusterVersion = commands.clusterVersion;
           }
         }

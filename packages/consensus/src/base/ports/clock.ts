@@ -48,7 +48,7 @@ export interface Timers {
 export interface Random {
   /** Returns a uniform random number in [0, 1). */
   next(): number;
-  /** Returns a globally unique identifier, such as a random UUID. */
+  /** Returns a globally unique identifier, such as a random UUID. Outside of tests, it must be unpredictable. */
   uniqueId(): string;
 }
 
