@@ -65,6 +65,7 @@ const COMMANDS: Readonly<Record<string, readonly [args: string, output?: RegExp]
   'timers cancel': ['none wallet a URL', /no timer with the key "none"/],
   'effects list': ['wallet a URL', /no effects/],
   'effects discard': ['none wallet a URL', /no pending effect with the key "none"/],
+  'effects resume': ['wallet a URL', /were not held/],
   'dead-letters list': ['wallet a URL', /the bank is down/],
   'dead-letters retry': ['none wallet a URL', /no dead letter with the key "none"/],
   'dead-letters discard': ['none URL', /pass the kind and the key/],

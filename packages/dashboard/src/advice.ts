@@ -10,7 +10,14 @@ export function literal(text: string): string {
 }
 
 /** The health reasons with a command whose messages quote nothing but IDs and times. */
-const quotesNothing = hasCode('NO_LEADER', 'CLOCK_SKEW', 'LOG_INCOMPLETE', 'SUPERSEDED', 'GROUPS_DIVERGED');
+const quotesNothing = hasCode(
+  'NO_LEADER',
+  'CLOCK_SKEW',
+  'LOG_INCOMPLETE',
+  'SUPERSEDED',
+  'GROUPS_DIVERGED',
+  'EFFECTS_HELD',
+);
 const isTimerFailure = hasCode('TIMER_FAILS');
 
 /** Every message of `TIMER_FAILS` ends with its command, after the key and the error. */

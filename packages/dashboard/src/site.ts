@@ -50,7 +50,7 @@ export function connectionFlags(site: Site, address: string = site.address): str
 
 /** The commands that any member can serve, and that lack nothing but the flags of the connection. */
 const ANY_MEMBER =
-  /^zlayer-consensus (accept-clock-jump|groups abandon-restore|(groups )?(status|remove --id \d+)|(timers|effects|dead-letters) list)$/;
+  /^zlayer-consensus (accept-clock-jump|effects resume|groups abandon-restore|(groups )?(status|remove --id \d+)|(timers|effects|dead-letters) list)$/;
 
 /** Adds the flags of the connection to a command that a message advises. Other text is returned unchanged. */
 export function completeCommand(site: Site, command: string, address?: string): string {

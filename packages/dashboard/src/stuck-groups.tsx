@@ -9,6 +9,7 @@ const BLOCKED = {
   'handler-missing': 'a handler is missing',
   'migration-failed': 'its migration has failed',
   'max-bytes': 'it has reached maxBytes',
+  held: 'a restore has held its timers and effects',
 };
 
 /** Matches the words that a shell and the command line take literally. */

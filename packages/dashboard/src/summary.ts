@@ -115,9 +115,9 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
  */
 const OVERDUE_MS = 10_000;
 
-/** Returns how late the earliest timer is, or `null` if it is on time or may be waiting for its `graceMs`. */
-export function overdueMs({ nextTimerMs, nextTimerHasGrace }: AppStatus, nowMs: number): number | null {
-  const lateMs = nextTimerMs === null || nextTimerHasGrace ? 0 : nowMs - nextTimerMs;
+/** Returns how late the earliest timer is, or `null` if it is on time, is held, or may be waiting for its `graceMs`. */
+export function overdueMs({ nextTimerMs, nextTimerHasGrace, hold = null }: AppStatus, nowMs: number): number | null {
+  const lateMs = nextTimerMs === null || nextTimerHasGrace || hold !== null ? 0 : nowMs - nextTimerMs;
   return lateMs > OVERDUE_MS ? lateMs : null;
 }
 

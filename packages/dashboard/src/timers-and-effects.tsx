@@ -72,7 +72,10 @@ function Heading({
   );
 }
 
-function describeNext({ nextTimerMs, nextTimerHasGrace }: AppStatus, nowMs: number): string {
+function describeNext({ nextTimerMs, nextTimerHasGrace, hold = null }: AppStatus, nowMs: number): string {
+  if (hold !== null) {
+    return 'held';
+  }
   if (nextTimerMs === null) {
     return '–';
   }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StatusUpdate } from 'zlayer-consensus/operations';
-import { summarize } from '../src/summary.ts';
+import { overdueMs, summarize } from '../src/summary.ts';
 import { accumulate, type Watched } from '../src/watched.ts';
 import { type Member, updateOf } from './updates.ts';
 
@@ -19,6 +19,7 @@ const withApp = (nextTimerMs: number, failing: number, dead: number, nextTimerHa
       failingTimer: null,
       nextEffectMs: null,
       nextKeyExpiryMs: null,
+      hold: null,
       effects: [{ name: 'mail', pending: 5, failing, dead }],
     },
   });
@@ -71,4 +72,9 @@ test("keeps a limited number of the leader's events, and replaces them in a new 
   }
   assert.deepEqual([watched.leader.history.length, watched.leader.history[0]?.number], [200, 51]);
   assert.equal(accumulate(watched, withEvent(2, 1)).leader.history.length, 1);
+});
+
+test('a timer that a restored copy holds is not late', () => {
+  const app = withApp(0, 0, 0).leader?.status.app ?? assert.fail();
+  assert.deepEqual([overdueMs(app, 60_000), overdueMs({ ...app, hold: 'releasable' }, 60_000)], [60_000, null]);
 });

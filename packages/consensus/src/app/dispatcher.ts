@@ -9,6 +9,7 @@
 import type { TimerHandle } from '../base/ports/clock.ts';
 import type { LeaderJob, LeaderPhase } from '../cluster/leader-work.ts';
 import { EffectRunner } from './effect-runner.ts';
+import { holdOf } from './hold.ts';
 import type { Replica } from './replica.ts';
 import { TimerRunner } from './timer-runner.ts';
 
@@ -83,6 +84,11 @@ export class Dispatcher implements LeaderJob {
     // Calls of `wake` are ignored until then.
     if (!this.#isLeading || this.#replica.handle.leaderPhase !== 'leading') {
       this.#sleepUntil(Number.NEGATIVE_INFINITY);
+      return;
+    }
+    if (this.#replica.store.readTables(holdOf) !== null) {
+      // The request that ends the hold calls `wake`.
+      this.#sleepUntil(Number.POSITIVE_INFINITY);
       return;
     }
     const nowMs = this.#replica.handle.logTimeMs();

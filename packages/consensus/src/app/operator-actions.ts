@@ -35,6 +35,7 @@ export function operatorActions(select: (args: Arguments) => OperatorApi): Exten
     ['listEffects', list('effects')],
     ['listEffectQueues', (args, options) => select(args).effects.queues(options)],
     ['discardEffect', change('pending effect', ({ effects }) => effects.discard)],
+    ['resumeEffects', async (args, options) => ({ wasHeld: await select(args).effects.resume(options) })],
     ['listDeadLetters', list('deadLetters')],
     ['retryDeadLetter', change('dead letter', ({ deadLetters }) => deadLetters.retry)],
     ['discardDeadLetter', change('dead letter', ({ deadLetters }) => deadLetters.discard)],

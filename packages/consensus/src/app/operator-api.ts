@@ -9,6 +9,7 @@ import type { ConsensusNode } from '../node/consensus-node.ts';
 import type { ReadOptions } from '../node/methods/reader.ts';
 import { queueNameOf } from './effect-queues.ts';
 import { COMMAND_PREFIX, inputOf, LETTERS, type LetterRow, sourceOf, timerOf } from './failed-commands.ts';
+import { holdOf } from './hold.ts';
 import type { QueueBacklogs } from './queue-backlogs.ts';
 import type { Registry } from './registry.ts';
 import type { Replica } from './replica.ts';
@@ -116,6 +117,12 @@ export interface OperatorApi {
      * its outcome is ignored. Resolves with `false` if no effect with this key is pending.
      */
     discard(key: string, options?: CallOptions): Promise<boolean>;
+    /**
+     * Starts the timers and effects of a copy that was restored with `effects: 'hold'`, including all that are overdue.
+     * Resolves with `false` if they are not held.
+     * @throws RangeError if the hold is permanent
+     */
+    resume(options?: CallOptions): Promise<boolean>;
   };
   readonly deadLetters: {
     /** Lists the dead letters, the oldest first. */
@@ -167,6 +174,7 @@ export function operatorApi(
         return await abortable(backlogs.count(), options?.signal);
       },
       discard: change('discard-pending'),
+      resume: (options) => resume(node, replica, options),
     },
     deadLetters: {
       list: list(['dead'], deadLetters),
@@ -175,6 +183,19 @@ export function operatorApi(
       discard: change('discard'),
     },
   };
+}
+
+async function resume(
+  node: ConsensusNode<unknown, unknown>,
+  { store }: Replica,
+  options?: CallOptions,
+): Promise<boolean> {
+  // Without a hold, some members may run a release that does not know the request.
+  const hold = await node.read(() => store.readTables(holdOf), options);
+  if (hold === 'permanent') {
+    throw new RangeError('the timers and effects of this copy are held permanently');
+  }
+  return hold !== null && (await node.propose({ system: 'hold', hold: null }, options)) !== null;
 }
 
 async function rerun(

@@ -1,5 +1,6 @@
 /** The requests that an application writes to the log. */
 
+import type { WorkHold } from '../base/work-hold.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { Packed } from './tables.ts';
 
@@ -97,6 +98,8 @@ export type SystemRequest =
     })
   /** Advances the clock of the idempotency keys, and removes some that have expired. From cluster version 8 on. */
   | (Retention & { readonly system: 'expire-keys' })
+  /** Sets or ends the hold of timers and effects. From cluster version 8 on. */
+  | { readonly system: 'hold'; readonly hold: WorkHold | null }
   /** Responds with the stored outcome of an earlier call, and changes nothing. See `idempotency.ts`. */
   | { readonly system: 'repeat'; readonly response: Packed };
 
@@ -114,6 +117,7 @@ export const SYSTEM_REQUESTS: ReadonlySet<unknown> = new Set<SystemRequest['syst
   'discard-pending',
   'rerun',
   'expire-keys',
+  'hold',
   'repeat',
 ]);
 

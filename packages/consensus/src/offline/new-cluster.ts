@@ -6,8 +6,9 @@ import { describeValue } from '../base/errors.ts';
 import type { StoreIdentity } from '../base/ports/log-store.ts';
 import { CLOCK_REMEDY, slowClockProblem } from '../base/slow-clock.ts';
 import { systemClock, systemRandom } from '../base/system/system-ports.ts';
+import type { EffectsChoice } from '../base/work-hold.ts';
 import { encodeBatch, NO_TAG } from '../codec/batch.ts';
-import { encodeRecovery } from '../codec/session-bytes.ts';
+import { encodeHold, encodeRecovery } from '../codec/session-bytes.ts';
 import { type Entry, membershipEntry, normalEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../core/ids.ts';
@@ -108,8 +109,13 @@ export interface RecoveredEnd {
  * current time in milliseconds.
  * @throws RangeError if `bumpIndex` is out of range, or is missing and the clock is too early
  */
-export function recoveredEnd(last: LogId, term: Term, lastTimeMs: number, options: BumpOptions): RecoveredEnd {
-  const appendedCount = options.bumpIndex === 0 ? 1 : 2;
+export function recoveredEnd(
+  last: LogId,
+  term: Term,
+  lastTimeMs: number,
+  options: BumpOptions & { readonly effects?: EffectsChoice | undefined },
+): RecoveredEnd {
+  const appendedCount = 1 + Number(options.effects !== undefined) + Number(options.bumpIndex !== 0);
   const lastIndex = last.index + appendedCount;
   const bumpIndex = recoveryIndex({ lastIndex, lastTimeMs, bumpIndex: options.bumpIndex });
   const carriedTerm = term > TERM_MAX ? 0 : term;
@@ -119,21 +125,24 @@ export function recoveredEnd(last: LogId, term: Term, lastTimeMs: number, option
 }
 
 /**
- * Returns the new membership entry and, unless `bumpIndex` is 0, a recovery entry that makes the node continue its log
- * after `bumpIndex` when it starts. Pass the time of the last existing entry as `timeMs`. This machine's clock is not
+ * Returns the new membership entry, an entry for `effects` if that is given and, unless `bumpIndex` is 0, a recovery entry
+ * that makes the node continue its log after `bumpIndex` when it starts. Pass the time of the last existing entry as `timeMs`. This machine's clock is not
  * used because it may be ahead, and time in the log can never go back.
  */
 export function recoveryEntries(
   { lastLogId, bumpIndex }: RecoveredEnd,
   membership: Membership,
   timeMs: number,
+  effects?: EffectsChoice,
 ): readonly Entry[] {
-  if (bumpIndex === 0) {
-    return [membershipEntry(lastLogId, timeMs, membership)];
-  }
+  const requests = [
+    ...(effects === undefined ? [] : [encodeHold(effects)]),
+    ...(bumpIndex === 0 ? [] : [encodeRecovery(bumpIndex)]),
+  ];
+  const idAt = (position: number): LogId => ({ ...lastLogId, index: lastLogId.index - requests.length + position });
   return [
-    membershipEntry({ ...lastLogId, index: lastLogId.index - 1 }, timeMs, membership),
-    normalEntry(lastLogId, timeMs, encodeBatch(NO_TAG, [encodeRecovery(bumpIndex)])),
+    membershipEntry(idAt(0), timeMs, membership),
+    ...requests.map((request, position) => normalEntry(idAt(position + 1), timeMs, encodeBatch(NO_TAG, [request]))),
   ];
 }
 

@@ -59,7 +59,7 @@ const BACKUP_ADVICE = {
  * The types of the library's own requests, which must not be skipped. For example, skipping the registration of a
  * session would lose all requests of that session.
  */
-const UNSKIPPABLE_TYPES: readonly WrappedRequest['type'][] = ['registration', 'close', 'upgrade', 'recovery'];
+const UNSKIPPABLE_TYPES: readonly WrappedRequest['type'][] = ['registration', 'close', 'upgrade', 'recovery', 'hold'];
 
 const files = checkedFileSystem(systemFileSystem);
 const requestCodec = new ValueCodec('request');

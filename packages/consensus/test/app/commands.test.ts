@@ -174,6 +174,7 @@ describe('commands and queries', () => {
       failingTimer: null,
       nextEffectMs: null,
       nextKeyExpiryMs: null,
+      hold: null,
       effects,
     });
     assert.deepEqual(failures, []);

@@ -312,7 +312,7 @@ describe('backUpNode and restoreBackup', () => {
     await backUpNode(running.node, { file: workspace.at('backup') });
     await workspace.stop(running);
     const directory = workspace.at('restored');
-    await restoreBackup({ file: workspace.at('backup'), directory, ...NEW, clusterName: 'renamed' });
+    await restoreBackup({ file: workspace.at('backup'), directory, ...NEW, clusterName: 'renamed', effects: 'run' });
     await assert.rejects(workspace.start(1, { directory }), IdentityError);
     const { node } = await workspace.start(1, { directory, config: { clusterName: 'renamed' } });
     await node.wait().state('leader');

@@ -13,7 +13,7 @@ import { createNode, startNode } from '../../src/index.ts';
 import { handleOf } from '../../src/node/handles/node-handle.ts';
 import { backUpNode } from '../../src/offline/node-backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { restoreBackup } from '../../src/offline/restore.ts';
+import { type RestoreOptions, restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf, SILENT } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 import { compact, type KvNode, type Put, Workspace, write } from './durable-cluster.ts';
@@ -62,7 +62,7 @@ class Site {
     return rm(this.workspace.directory(id), { recursive: true, force: true });
   }
 
-  async restore(nodeId: NodeId, options: { readonly clusterName?: string; readonly bumpIndex?: number } = {}) {
+  async restore(nodeId: NodeId, options: Pick<RestoreOptions, 'clusterName' | 'effects' | 'bumpIndex'> = {}) {
     const { workspace } = this;
     await this.erase(nodeId);
     const target = { directory: workspace.directory(nodeId), nodeId, address: addressOf(nodeId) };
@@ -355,7 +355,7 @@ describe('a restore on one member of a healthy cluster', () => {
   test('under another cluster name stops neither, even at the address of a member', async (t) => {
     const site = await Site.prepare(t);
     await site.stop(3);
-    await site.restore(3, { clusterName: 'staging' });
+    await site.restore(3, { clusterName: 'staging', effects: 'hold' });
     const { node } = await site.workspace.start(3, { config: { clusterName: 'staging' } });
     await node.bootstrapIfNeeded({ peers: PEERS });
     await node.propose(PUT);

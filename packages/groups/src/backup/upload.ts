@@ -24,7 +24,7 @@ export class Upload {
   #pendingWriteCount = 0;
   #lastWriteEndMs = 0;
 
-  constructor(node: NodeHandle, replicas: Replicas, record: GroupRecord, { snapshot, bumpIndex }: WritePart) {
+  constructor(node: NodeHandle, replicas: Replicas, record: GroupRecord, { snapshot, bumpIndex, effects }: WritePart) {
     const { id, replicas: assigned } = record;
     const opened = Promise.withResolvers<Writer>();
     const voters = new Map(assigned.map(({ host }) => [host, memberOf(host, id)]));
@@ -40,6 +40,7 @@ export class Upload {
       voters,
       fill,
       bumpIndex,
+      effects,
     });
     // Passes a failure of the restore on to the callers of `write`. This also prevents an unhandled rejection after
     // `abort`, when no caller is left.

@@ -18,6 +18,7 @@ const LOGGED_FIELDS = [
   'from',
   'to',
   'kinds',
+  'effects',
 ];
 
 /**
@@ -44,7 +45,7 @@ export function auditedOperationOf(argument: unknown): AuditedOperation | null {
   // Safe: `operationOf` has accepted the argument.
   const fields = argument as Readonly<Record<string, unknown>> & { readonly operation: keyof Operations };
   const { operation, snapshotId, offset } = fields;
-  const isPoll = operation === 'drain-progress' || operation === 'list-upgrades';
+  const isPoll = operation === 'drain-progress' || operation === 'list-upgrades' || operation === 'check-copy';
   // The first read of a download has no `snapshotId` yet.
   const isLaterRead = operation === 'read-snapshot' && typeof snapshotId === 'string';
   const isLaterWrite = operation === 'write-restore' && typeof offset === 'number' && offset > 0;

@@ -56,7 +56,7 @@ export interface StuckWork {
   /** The number of dead letters of each effect or `command:NAME` that has any. */
   readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
   /** Why pending work cannot run; otherwise `null`. */
-  readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
+  readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | 'held' | null;
   /** The key of a timer that the leader cannot fire. */
   readonly failingTimer?: string | undefined;
 }

@@ -114,7 +114,7 @@ const NO_VERDICT = '{"divergedFrom":null,"splitAt":null,"agreeing":[],"isCopy":f
 
 export const stuckWorkSchema: Schema<StuckWork> = is.object<StuckWork>({
   deadLetters: is.array(is.object({ effect: is.string, count: is.counter })),
-  blockedBy: is.nullable(is.oneOf('handler-missing', 'migration-failed', 'max-bytes')),
+  blockedBy: is.nullable(is.oneOf('handler-missing', 'migration-failed', 'max-bytes', 'held')),
   failingTimer: is.optional(is.string),
 });
 

@@ -34,7 +34,8 @@ export class WakeTimes {
     for (const group of log.groups()) {
       // A group whose timers or effects could not run, for example for lack of a handler, is woken at once: the host
       // may have restarted with a release that has the handler.
-      if (log.stuckWork.get(group)?.blockedBy) {
+      const blockedBy = log.stuckWork.get(group)?.blockedBy ?? null;
+      if (blockedBy !== null && blockedBy !== 'held') {
         this.set(group, WAKE_AT_ONCE);
       } else {
         this.set(group, log.summary(group)?.wakeAtMs ?? null);

@@ -112,6 +112,7 @@ export class GroupHandle implements GroupReader<unknown> {
       list: (options) => this.#operate(options, (api, limited) => api.effects.list(limited)),
       queues: (options) => this.#operate(options, (api, limited) => api.effects.queues(limited)),
       discard: (key, options) => this.#operate(options, (api, limited) => api.effects.discard(key, limited)),
+      resume: (options) => this.#operate(options, (api, limited) => api.effects.resume(limited)),
     };
   }
 

@@ -34,6 +34,8 @@ export interface AppStatus {
   readonly nextEffectMs: number | null;
   /** When the leader next looks for expired idempotency keys, in ms since 1970 by the log's time; `null` without keys. */
   readonly nextKeyExpiryMs: number | null;
+  /** `null` unless this is a restored copy that runs no timers and no effects. `effects.resume` ends a `releasable` hold. */
+  readonly hold: 'releasable' | 'permanent' | null;
   /**
    * Every effect that is defined or has been emitted, sorted by name. They are followed by `command:NAME` for each command
    * that has dead letters, because it has failed for a timer, or as `onResult` or `onDead`.
