@@ -69,6 +69,27 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     options,
   },
   {
+    name: 'failed-command-is-dropped',
+    bug: 'The command of a timer or a result that throws leaves no dead letter.',
+    origin: 'formerly in this library',
+    patches: [
+      {
+        file: EXECUTOR,
+        search: 'keepLetter(transaction, call, failure, retried);',
+        replace: 'void [failure, retried];',
+      },
+    ],
+    options,
+    outcomes: ['liveness'],
+  },
+  {
+    name: 'retried-letter-stays',
+    bug: 'A dead letter stays after its command has succeeded, so a second retry runs it again.',
+    origin: 'the hazard of two operators',
+    patches: [{ file: EXECUTOR, search: '    removeLetter(transaction, key);\n', replace: '' }],
+    options,
+  },
+  {
     name: 'slow-clock-beats-cluster-clock',
     bug: 'A leader that knows two clocks follows the earlier one, although its cluster clock agrees with the later one.',
     origin: 'formerly in this library',

@@ -5,12 +5,14 @@
 
 import { appBuilder } from '../../../packages/consensus/src/app/builder.ts';
 import type { CommandTaking } from '../../../packages/consensus/src/app/handlers.ts';
+import type { OperatorApi } from '../../../packages/consensus/src/app/operator-api.ts';
 import type { Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { KEY_RETENTION_MS, type Order, RequestTimes } from '../oracles/log-time.ts';
 import type { Tally } from '../tally.ts';
+import type { FailingWork } from './failing-work.ts';
 import { applyTransfer, type Ledger, newLedger, type Transfer } from './ledger.ts';
 
 export interface Model {
@@ -28,7 +30,7 @@ export interface Alarm {
   readonly everyMs: number | undefined;
 }
 
-export interface WorkloadCalls {
+export interface WorkloadCalls extends Pick<OperatorApi, 'deadLetters'> {
   readonly commands: {
     set(alarm: Alarm): Promise<unknown>;
     clear(key: string): Promise<unknown>;
@@ -51,6 +53,7 @@ export const APP_SITUATIONS = [
 export interface WorkloadDeps {
   readonly situations: Pick<Tally<(typeof APP_SITUATIONS)[number]>, 'count'>;
   readonly random: SeededRandom;
+  readonly failing: FailingWork;
   /** The longest time that an effect takes. */
   readonly effectMaxMs: number;
   /** Returns the time that a right wall clock shows. */
@@ -63,7 +66,7 @@ const { command, effect, define } = appBuilder(
 );
 
 export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
-  const { random, effectMaxMs, situations, onViolation } = deps;
+  const { random, failing, effectMaxMs, situations, onViolation } = deps;
   /** The term of the latest attempt of each effect. */
   const startedIn = new Map<number, Term>();
   /** The term of the entry that completed each effect, once any node has applied it. */
@@ -104,7 +107,12 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
       };
       // The commands tell the oracles what was committed, so they run as in production.
       const app = definition(deps, work, completedIn, { pay, transfer });
-      const { stateMachine, attach } = app.instantiate({ ...host, rehearses: false });
+      const { stateMachine, attach } = app.instantiate({
+        ...host,
+        rehearses: false,
+        onUnhandled: (at, failed) => (failing.isPlanned(failed.thrown) ? undefined : host?.onUnhandled?.(at, failed)),
+      });
+      failing.delayUpgrade(stateMachine);
       return {
         stateMachine,
         attach(node) {
@@ -120,7 +128,7 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
 }
 
 function definition(
-  { effectMaxMs, situations, onViolation }: WorkloadDeps,
+  { effectMaxMs, failing, situations, onViolation }: WorkloadDeps,
   work: (token: number) => Promise<void>,
   completedIn: Map<number, Term>,
   others: { readonly pay: CommandTaking<Order, Model>; readonly transfer: CommandTaking<Transfer, Model> },
@@ -131,7 +139,8 @@ function definition(
         onViolation('effects complete once', `effect ${token} has a second result, or one for another key: ${key}`);
       }
       open.delete(token);
-      completedIn.set(token, logId.term);
+      completedIn.getOrInsert(token, logId.term);
+      failing.mayFail(token, logId.index);
     },
   });
   const notify = effect({
@@ -159,6 +168,7 @@ function definition(
       }
       if (armed.everyMs === undefined) {
         model.armed.delete(timer.key);
+        failing.mayFail(token, logId.index);
       }
       model.firings += 1;
       model.open.set(logId.index, emit(notify, logId.index));

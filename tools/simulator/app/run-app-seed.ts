@@ -19,6 +19,7 @@ import { drawSettings, type SimSettings } from '../settings.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 import { APP_SITUATIONS, type Model, type WorkloadCalls, workload } from './app-workload.ts';
+import { FAILURE_SITUATIONS, FailingWork } from './failing-work.ts';
 import { ignorePlannedFailure, transferOf } from './ledger.ts';
 import { OVERFLOW_SITUATIONS, runOverflow } from './overflows.ts';
 import { CLOCK_SITUATIONS, QUIET_MS, WrongClock } from './wrong-clock.ts';
@@ -35,6 +36,9 @@ const WRONG_CLOCK_SHARE = 0.6;
 /** How long all nodes are down in an outage. */
 const OUTAGE_MS = 600_000;
 
+/** The upgrade to cluster version 8 comes before this index. */
+const UPGRADE_INDEX_MAX = 300;
+
 export async function runAppSeed(options: SimOptions): Promise<SimResult> {
   return await new AppRun(options).run();
 }
@@ -47,7 +51,14 @@ class AppRun {
   readonly #trace: Trace;
   readonly #faults: ScriptedFaults;
   readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
-  readonly #situations = new Tally([...APP_SITUATIONS, ...CLOCK_SITUATIONS, ...OVERFLOW_SITUATIONS]);
+  readonly #situations = new Tally([
+    ...APP_SITUATIONS,
+    ...FAILURE_SITUATIONS,
+    ...CLOCK_SITUATIONS,
+    ...OVERFLOW_SITUATIONS,
+  ]);
+  readonly #failing: FailingWork;
+  readonly #retryRandom: SeededRandom;
   #wrongClock: WrongClock | null = null;
   /** The total duration of the outages, which is added to the wall clocks instead of being simulated. */
   #skippedMs = 0;
@@ -63,6 +74,10 @@ class AppRun {
     this.#unitMs = this.#settings.config.electionTimeoutMaxMs ?? 0;
     this.#faults = new ScriptedFaults(options.schedule, () => this.#nowMs);
     this.#trace = new Trace(() => this.#nowMs, options.trace ?? null);
+    this.#retryRandom = new SeededRandom(`app-retries-${options.seed}`);
+    this.#failing = new FailingWork(this.#retryRandom.below(UPGRADE_INDEX_MAX), this.#situations, (property, message) =>
+      this.#end({ outcome: 'safety', property, message }),
+    );
   }
 
   async run(): Promise<SimResult> {
@@ -74,6 +89,7 @@ class AppRun {
     const app = workload({
       situations,
       random: this.#random.fork('effects'),
+      failing: this.#failing,
       effectMaxMs: 40,
       trueMs,
       onViolation,
@@ -148,6 +164,9 @@ class AppRun {
         if (random.chance(0.25)) {
           this.#watch(commands.transfer(transferOf(Math.floor(random.between(0, 1e6)))).catch(ignorePlannedFailure));
         }
+        if (this.#retryRandom.chance(0.1)) {
+          this.#retryLetters(cluster.node(this.#retryRandom.pick(ids)));
+        }
         if (this.#wrongClock !== null && random.chance(0.2)) {
           const order = this.#wrongClock.drawOrder();
           this.#watch(commands.pay(order, { idempotencyKey: order.key }));
@@ -160,6 +179,13 @@ class AppRun {
     for (const id of ids) {
       this.#wrongClock?.checkSplit(cluster.node(id).raft.runtime.group.core.clockSplit);
     }
+  }
+
+  /** Retries each dead letter twice at once, as two operators might. */
+  #retryLetters({ deadLetters }: WorkloadCalls): void {
+    const retryAll = (letters: readonly { readonly key: string }[]): Promise<unknown> =>
+      Promise.all([...letters, ...letters].map(({ key }) => deadLetters.retry(key)));
+    this.#watch(deadLetters.list().then(retryAll));
   }
 
   async #clockFault(cluster: Cluster, clock: WrongClock): Promise<void> {
@@ -228,9 +254,10 @@ class AppRun {
     }
   }
 
-  /** Cancels the recurring timers. All others must fire, and all effects must complete. */
+  /** Cancels the recurring timers. All others must fire, and all effects must complete, if need be by a retry. */
   async #finish(cluster: Cluster): Promise<void> {
-    const isDone = ({ armed, open }: Model): boolean => armed.size === 0 && open.size === 0;
+    const isDone = ({ armed, open }: Model): boolean =>
+      [...open.keys(), ...armed.values().map(({ token }) => token)].every((token) => this.#failing.isDropped(token));
     for (let round = 0; round < 100 && this.#verdict === null; round += 1) {
       const leader = await cluster.leader();
       const model = cluster.state(leader.nodeId);
@@ -244,6 +271,7 @@ class AppRun {
       for (const [key] of [...model.armed].filter(([, { everyMs }]) => everyMs !== undefined)) {
         this.#watch(leader.commands.clear(key));
       }
+      this.#retryLetters(leader);
       await cluster.advance(this.#unitMs);
     }
     const { armed, open } = cluster.state((await cluster.leader()).nodeId);
