@@ -198,7 +198,7 @@ describe('an effect', () => {
     });
   }
 
-  test('whose onResult the leader refuses becomes a dead letter, without onDead', async (t) => {
+  test('whose onResult the leader refuses keeps its result in a dead letter of that command, without onDead', async (t) => {
     const { cluster, node, send, attempt } = await start(outbox(), 1);
     await send('a');
     t.mock.method(Executor.prototype, 'validate', (request: unknown) =>
@@ -207,8 +207,13 @@ describe('an effect', () => {
     (await attempt(1)).resolve(1);
     await cluster.advance(5000);
     const [letter] = await cluster.run(node.deadLetters.list());
-    assert.match(letter?.error ?? '', /^the effect succeeded, but that cannot be recorded/);
-    assert.deepEqual(cluster.state(1), []);
+    assert.deepEqual(
+      [letter?.effect, letter?.input, cluster.state(1)],
+      ['command:sent', { input: 'a', result: 1 }, []],
+    );
+    t.mock.restoreAll();
+    await cluster.run(node.deadLetters.retry(letter?.key ?? ''));
+    assert.deepEqual(cluster.state(1), ['a: 1']);
   });
 
   test('that returns a Response with a status of 400 or more has failed', async () => {

@@ -137,7 +137,8 @@ test('in LMDB a rejection rolls back, and timers, effects and keys survive a res
     (await second.timers.list()).map(({ key }) => key),
     ['good later'],
   );
-  const [letter] = await second.deadLetters.list();
+  const [failed, letter] = await second.deadLetters.list();
+  assert.equal(failed?.key, 'timer:good broken');
   assert.equal(await second.deadLetters.retry(letter?.key ?? ''), true);
   assert.equal(await mailed.promise, 'good');
 });
