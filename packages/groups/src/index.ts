@@ -14,6 +14,7 @@ export type { DrainOptions } from './client/client.ts';
 export { GroupClient } from './client/client.ts';
 export type { ReplaceStateOptions, ReplaceStateReport } from './client/replace-state.ts';
 export type { RestoreOptions, RestorePauseNotice, RestoreReport } from './client/restore-groups.ts';
+export type { ResumeOptions, ResumeReport } from './client/resume-groups.ts';
 export type { UpgradeOptions, UpgradeReport } from './client/upgrade-groups.ts';
 export type { Host } from './host/host.ts';
 export type { HostSettings } from './host/host-parts.ts';

@@ -113,6 +113,7 @@ function validCall(random: SeededRandom, state: CatalogueState, backup: ReadPart
     'read-names': { after: 0, force },
     'rank-replicas': name,
     'read-snapshot': { ...name, ...FROM_START },
+    'resume-effects': name,
     'check-copy': { ...name, hasOtherKey: force },
     'begin-restore': { ...name, replace: true, snapshotId: backup.snapshot.id },
     'write-restore': { ...restore, ...backup, offset: 0 },

@@ -55,6 +55,8 @@ export interface Operations extends BackupOperations {
   'list-upgrades': [{ readonly after: number }, readonly number[]];
   /** Starts the group's replicas, if it exists, so that they move to the active request version of their kind. */
   upgrade: [{ readonly id: number }, null];
+  /** Ends the hold of the group's timers and effects. Returns true if there was one. */
+  'resume-effects': [GroupName, boolean];
   /** Returns a page of the groups, with IDs above `after`, whose replicas have different states. */
   'list-diverged': [{ readonly after: number }, readonly DivergedGroup[]];
   /** Overwrites the states that differ with the state of one replica. */
