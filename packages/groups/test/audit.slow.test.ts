@@ -65,7 +65,7 @@ test('logs a transfer once, and a deletion, with the caller and the key but no c
 
 test('logs every administrative operation except polls, whatever its arguments are', async (t) => {
   const { raw, lines, requested } = await start(t);
-  const unaudited = ['create', 'locate', 'list', 'status', 'drain-progress', 'list-upgrades'];
+  const unaudited = ['create', 'locate', 'list', 'status', 'drain-progress', 'list-upgrades', 'check-copy'];
   const audited = Object.keys(OPERATIONS).filter((operation) => !unaudited.includes(operation));
   for (const operation of Object.keys(OPERATIONS)) {
     await Promise.allSettled([raw.call({ operation, kind: 'list', key: 'a', after: 0, id: 1n, from: { private: 1 } })]);
