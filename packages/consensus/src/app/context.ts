@@ -10,6 +10,7 @@ import { type DeterministicRandom, seededRandom } from './random.ts';
 import type { Declaration } from './recurring-timers.ts';
 import type { Registry } from './registry.ts';
 import {
+  type AppTransaction,
   checkedTime,
   checkKey,
   type EffectRow,
@@ -56,6 +57,7 @@ export class Context implements CommandContext {
   readonly group: CommandContext['group'];
   readonly #registry: Registry;
   readonly #clusterVersion: number;
+  readonly #transaction: AppTransaction | undefined;
   #writes: Write[] | null = null;
   #emitted = 0;
   #random: DeterministicRandom | null = null;
@@ -66,7 +68,12 @@ export class Context implements CommandContext {
       registry,
       group,
       clusterVersion,
-    }: { readonly registry: Registry; readonly clusterVersion: number } & GroupContext,
+      transaction,
+    }: {
+      readonly registry: Registry;
+      readonly clusterVersion: number;
+      readonly transaction?: AppTransaction;
+    } & GroupContext,
     { logId, timeMs, version, nonce }: ApplyContext,
     timer: CommandContext['timer'],
   ) {
@@ -78,6 +85,7 @@ export class Context implements CommandContext {
     this.group = group;
     this.#registry = registry;
     this.#clusterVersion = clusterVersion;
+    this.#transaction = transaction;
   }
 
   // `random` and the following functions are getters that return closures. A command can therefore destructure its
@@ -98,7 +106,7 @@ export class Context implements CommandContext {
   get cancel(): CommandContext['cancel'] {
     return (key) => {
       checkKey('the key of a timer', key);
-      this.#add({ key, timer: null });
+      this.#add({ key, timer: null }, undefined);
     };
   }
 
@@ -133,7 +141,7 @@ export class Context implements CommandContext {
     if (this.#registry.activeNameOf(handler, this.version) !== null) {
       const { afterMs } = when;
       const storesDelay = hasNewRules && repeat !== null && afterMs !== undefined;
-      this.#add({ key, timer: storesDelay ? { ...row, afterMs } : row, isAnchored: when.atMs !== undefined });
+      this.#add({ key, timer: storesDelay ? { ...row, afterMs } : row, isAnchored: when.atMs !== undefined }, input);
     }
   }
 
@@ -142,15 +150,16 @@ export class Context implements CommandContext {
     const key = effectKey(this, this.#emitted);
     const { timeMs: dueMs, logId } = this;
     const row = { key, dueMs, id: logId.index, ...storedInput(input), failures: 0, unfinished: 0, error: null };
-    this.#add({ table, row });
+    this.#add({ table, row }, input);
     this.#emitted += 1;
     return key;
   }
 
-  #add(write: Write): void {
+  #add(write: Write, input: unknown): void {
     if (this.#isClosed) {
       throw new TypeError('the context of a command can be used only until the command returns');
     }
+    this.#transaction?.countWork?.('row' in write ? write.row.key : write.key, input);
     this.#writes ??= [];
     this.#writes.push(write);
   }

@@ -33,6 +33,13 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
   NO_SPACE: 507,
 };
 
+/** The statuses of the errors with which LMDB refuses a command's write. */
+const REFUSALS: ReadonlyMap<unknown, HttpStatus> = new Map([
+  ['INVALID_KEY', 400],
+  ['DUPLICATE_KEY', 409],
+  ['TOO_MANY_CHANGES', 413],
+]);
+
 /**
  * Returns the HTTP status for the result of a command, or for anything that a call has thrown.
  *
@@ -41,7 +48,7 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  * | `{ ok: true }` | 200 |
  * | a business error, or `{ ok: false }` with one | its `status`, by default 422 |
  * | the error of a query that has returned `reject` | the `status` of that business error, by default 422 |
- * | the `APPLY_FAILED` of a command that has written a duplicate into a declared table | 409 |
+ * | the `APPLY_FAILED` of a command whose write a table has refused | 400 for a key that cannot be stored, 409 for a duplicate, 413 for too many changes |
  * | another `ConsensusError` | 4xx for a bad request; 503 or 507 if a retry is safe; 504 for `INDETERMINATE`; else 500 |
  * | `UNAUTHENTICATED` | 500, because the cluster has refused this process's credential, not that of its HTTP caller |
  * | an error of Drizzle or Prisma that wraps a `ConsensusError` | that of the wrapped error |
@@ -59,8 +66,9 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  */
 export function httpStatus(outcome: unknown): HttpStatus {
   if (ConsensusError.is(outcome)) {
-    if (outcome.code === 'APPLY_FAILED' && outcome.thrown.fields['code'] === 'DUPLICATE_KEY') {
-      return 409;
+    const refusal = outcome.code === 'APPLY_FAILED' ? REFUSALS.get(outcome.thrown.fields['code']) : undefined;
+    if (refusal !== undefined) {
+      return refusal;
     }
     const rejection = outcome.code === 'INVALID_REQUEST' ? outcome.rejection : null;
     return rejection ? httpStatus(rejection) : statusOf(outcome);

@@ -1,4 +1,7 @@
-/** Stops the writes and linearizable reads of a node while another cluster may serve the same data. */
+/**
+ * Stops the writes and linearizable reads of a node while another cluster may serve the same data, and while a new cluster
+ * has yet to activate its request version.
+ */
 
 import { type ConsensusError, NotLeaderError, PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -6,6 +9,8 @@ import type { NodeId } from '../core/ids.ts';
 export class ServiceGate {
   /** Called with each batch that this node is about to append as the leader. */
   onAppend: ((payload: Uint8Array, count: number) => void) | null = null;
+  /** Returns true on the leader of a new cluster that is not at its version yet. Calls wait, as they do during an election. */
+  awaitsVersion: () => boolean = () => false;
   readonly #nodeId: NodeId;
   readonly #host: ServiceGate | undefined;
   readonly #listeners = new Set<() => void>();
@@ -41,7 +46,7 @@ export class ServiceGate {
   }
 
   get isClosed(): boolean {
-    return this.isPaused || this.supersededMessage !== null || this.#host?.isClosed === true;
+    return this.isPaused || this.supersededMessage !== null || this.#host?.isClosed === true || this.awaitsVersion();
   }
 
   get isSuperseded(): boolean {
@@ -51,14 +56,13 @@ export class ServiceGate {
   /** Returns the error for a call while the gate is closed. After either error, a client tries its other endpoints. */
   error(): ConsensusError {
     const message = this.supersededMessage ?? this.#host?.supersededMessage ?? null;
-    return message === null
-      ? new NotLeaderError(
-          this.#nodeId,
-          null,
-          null,
-          'it was restored, and is looking for other clusters; retry shortly',
-        )
-      : new PeerRefusedError('superseded', `nothing was applied or read, because ${message}`);
+    if (message !== null) {
+      return new PeerRefusedError('superseded', `nothing was applied or read, because ${message}`);
+    }
+    const reason = this.awaitsVersion()
+      ? 'the cluster is new, and serves once all members have activated its request version'
+      : 'it was restored, and is looking for other clusters';
+    return new NotLeaderError(this.#nodeId, null, null, `${reason}; retry shortly`);
   }
 
   assertOpen(): void {

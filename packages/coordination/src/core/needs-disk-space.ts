@@ -4,12 +4,6 @@ import { NEXT_REVISION } from './history-meter.ts';
 import type { Request } from './requests.ts';
 
 /**
- * With less than this share of `minFreeDiskBytes` free, the leader accepts only renewals. A deletion takes space until it
- * is compacted, so one of millions of keys would otherwise fill the disks and stop the nodes.
- */
-export const DELETION_FLOOR_SHARE: number = 1 / 4;
-
-/**
  * False for the requests that keep leases alive, and for those that an operator needs in order to recover: deletions,
  * revocations, compactions, and the settings that hold etcd's alarms, members and users. As in etcd, a transaction needs
  * space if either branch has a put.

@@ -17,7 +17,8 @@ export interface DiskStateOptions extends LockOptions {
 
 class DiskMachine extends LmdbStateMachine<Request, Response> implements TablesMachine {
   constructor({ directory, lockTimeoutMs, allowUnlocked, onWrite }: DiskStateOptions, apply: Apply) {
-    super({ directory, lockTimeoutMs, allowUnlocked, onWrite, apply });
+    // The requests have limits of their own, and the end of a lease must never fail.
+    super({ directory, lockTimeoutMs, allowUnlocked, onWrite, apply, maxChangeBytes: Number.POSITIVE_INFINITY });
   }
 
   readTables<T>(read: (tables: ReadTables) => T): T {

@@ -12,6 +12,7 @@ export interface Applied {
   /** The `nonce` of the request's `ApplyContext`; 0 until a state machine has received the request. */
   nonce: number;
   clusterVersion: number;
+  changeBudget?: number | undefined;
   /** The command of an application that the request ran, and the first release that ran it. */
   command: { readonly name: string; readonly release: object } | null;
   /**
@@ -48,12 +49,12 @@ export class AppliedRequests {
     };
     // The activation of a request version is recorded even if this release has no migration for it, because a later
     // release may have one.
-    machine.activationRequest = (from, to) => {
+    machine.activationRequest = (from, to, declared) => {
       this.#add(current?.applied, to, (other) => {
-        const request = other.activationRequest?.(from, to);
+        const request = other.activationRequest?.(from, to, declared);
         return request === undefined ? null : { request };
       });
-      return activationRequest?.(from, to);
+      return activationRequest?.(from, to, declared);
     };
   }
 
@@ -92,6 +93,10 @@ export class AppliedRequests {
       get clusterVersion() {
         return commands.clusterVersion;
       },
+      get changeBudget() {
+        return commands.changeBudget;
+      },
+      confirmOverflows: async () => await commands.confirmOverflows?.(),
       next: () => {
         const command = commands.next();
         if (command !== null) {
@@ -102,6 +107,7 @@ export class AppliedRequests {
           if (applied !== undefined) {
             applied.nonce = command.context.nonce;
             applied.clusterVersion = commands.clusterVersion;
+            applied.changeBudget = commands.changeBudget;
           }
         }
         return command;

@@ -66,13 +66,15 @@ async function moveState(from: Replayed | null, to: AnyStateMachine): Promise<vo
 }
 
 async function apply(machine: AnyStateMachine, applied: Applied, { onMistake }: ReplayDeps): Promise<void> {
-  const { position, version, clusterVersion, nonce, requestFor } = applied;
+  const { position, version, clusterVersion, changeBudget, nonce, requestFor } = applied;
   const given = requestFor(machine);
   const context = { logId: position.lastApplied, timeMs: position.lastTimeMs, version, nonce };
   const queue = given === null ? [] : [{ ...given, context }];
   await machine.apply({
     applied: position,
     clusterVersion,
+    changeBudget,
+    confirmOverflows: async () => undefined,
     next: () => queue.pop() ?? null,
     respond: () => undefined,
     changedRecords: () => [],

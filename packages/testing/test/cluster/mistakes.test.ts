@@ -62,7 +62,7 @@ describe('a state that changes between two requests', () => {
     const cluster = await startTestCluster({ initialState, apply: () => null });
     await assert.rejects(
       cluster.upgrade({ initialState, apply: () => null, versions, migrations }),
-      /different states/,
+      /has another result on node/,
     );
   });
 

@@ -66,6 +66,8 @@ export type {
   StateMachine,
   StateRecord,
   StateSnapshot,
+  Trial,
+  VersionDeclarations,
 } from './state-machine.ts';
 export { IN_PLACE_FORMAT } from './state-machine.ts';
 export type { Logger, Observer, TextLogger } from './telemetry.ts';
