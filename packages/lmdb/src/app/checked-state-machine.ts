@@ -2,7 +2,8 @@
 
 import type { AppliedState, SnapshotMeta, StoreIdentity, StoreOptions } from 'zlayer-consensus/ports';
 import type { StateReadTransaction } from '../rows/state-transaction.ts';
-import { LmdbStateMachine, type LmdbStateMachineOptions } from '../store/lmdb-state-machine.ts';
+import { LmdbStateMachine } from '../store/lmdb-state-machine.ts';
+import type { LmdbStateMachineOptions } from '../store/options.ts';
 
 type Check = (transaction: StateReadTransaction) => void;
 

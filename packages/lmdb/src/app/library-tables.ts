@@ -4,9 +4,10 @@
  */
 
 import type { AppTransaction, KeyStore, ReadTables, Row, TableName } from 'zlayer-consensus/extension';
+import { costOfWork } from '../rows/change-budget.ts';
 import { EncodedRows } from '../rows/encoded-rows.ts';
 import { type RowKey, rowKey, tablePrefix } from '../rows/state-key.ts';
-import type { StateReadTransaction, StateTransaction } from '../rows/state-transaction.ts';
+import { type StateReadTransaction, type StateTransaction, scopeOf } from '../rows/state-transaction.ts';
 import { SweptKeys } from './swept-keys.ts';
 
 /** The names of the library's own tables start with this. */
@@ -146,11 +147,15 @@ export class LmdbTransaction extends LmdbTables implements AppTransaction {
     return exists;
   }
 
+  countWork(key: string, input: unknown): void {
+    scopeOf(this.#transaction).spend(costOfWork(key, input));
+  }
+
   attempt<T>(run: () => T, isUndone: (result: T) => boolean): T {
     let undone: T | undefined;
     try {
       return this.#transaction.atomically(() => {
-        const result = run();
+        const result = scopeOf(this.#transaction).contain(run);
         if (isUndone(result)) {
           undone = result;
           throw UNDO;

@@ -4,7 +4,7 @@ import { StorageError } from 'zlayer-consensus';
 import type { App, AppApi, NodeApp } from 'zlayer-consensus/app';
 import { checkOptions } from 'zlayer-consensus/toolkit';
 import type { StateReadTransaction } from '../rows/state-transaction.ts';
-import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from '../store/lmdb-state-machine.ts';
+import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from '../store/options.ts';
 import { CheckedStateMachine } from './checked-state-machine.ts';
 import { CATALOGUE_TABLE, LmdbTables, LmdbTransaction } from './library-tables.ts';
 
@@ -50,7 +50,7 @@ export function lmdbApp<Commands, Queries>(
     return {
       stateMachine: Object.assign(machine, { isValidateReadOnly: true }),
       readTables: (read) => machine.read((transaction) => read(new LmdbTables(transaction))),
-      rehearse: (run) => ({ writes: machine.rehearse(run) }),
+      rehearse: (run) => machine.rehearse(run),
     };
   });
 }

@@ -4,7 +4,15 @@ import { CATALOGUE_TABLE } from '../app/library-tables.ts';
 import { keyOf, type RowKey } from '../rows/state-key.ts';
 import { encodeRowValue } from '../rows/state-transaction.ts';
 import { CATALOGUE_KEY, Catalogue } from '../tables/catalogue.ts';
-import { type AnyRow, DuplicateKeyError, entryOf, type Index, keyOfNewRow, type Order } from '../tables/keys.ts';
+import {
+  ANY_TEXT_VERSION,
+  type AnyRow,
+  DuplicateKeyError,
+  entryOf,
+  type Index,
+  keyOfNewRow,
+  type Order,
+} from '../tables/keys.ts';
 import { Schema } from '../tables/schema.ts';
 import type { Database, Declarations } from '../tables/types.ts';
 import { DECLARED_ACCESS, type DeclaredAccess, type TableWriter } from './convert-cluster.ts';
@@ -40,11 +48,11 @@ function inserterOf(table: Order, indexes: readonly Index[], add: ReturnType<Dec
     taken.set(order, new Set());
   }
   return (row: AnyRow): AnyRow => {
-    const at = keyOfNewRow(table, row);
+    const at = keyOfNewRow(table, row, ANY_TEXT_VERSION);
     const key = keyOf(table.prefix, at);
     const writes = [{ order: table, at, bytes: encodeRowValue(row) }];
     for (const index of indexes) {
-      const entry = entryOf(index, row, key);
+      const entry = entryOf(index, row, key, ANY_TEXT_VERSION);
       if (typeof entry !== 'string') {
         throw entry;
       }

@@ -210,6 +210,7 @@ export class StateEnvironment {
     const direction = isReverse
       ? { start: to, exclusiveStart: true, end: from, inclusiveEnd: true, reverse: true }
       : { start: from, exclusiveStart: isAfterFrom, end: to };
+    requireStack();
     const found = this.#root.getRange(view === null ? direction : { ...direction, transaction: view });
     try {
       for (const { key, value } of found) {
@@ -221,6 +222,7 @@ export class StateEnvironment {
   }
 
   count({ from, to }: RowRange): number {
+    requireStack();
     try {
       return this.#root.getKeysCount({ start: from, end: to });
     } catch (error) {
@@ -373,6 +375,17 @@ export class StateEnvironment {
       throw lmdbError('read the state', this.path, error);
     }
   }
+}
+
+/** As arguments, these take 16 KiB of the stack. */
+const STACK_RESERVE: readonly number[] = Array.from({ length: 2048 }, () => 0);
+
+/**
+ * Overflows the stack unless there is room to open and close a cursor. An overflow inside the `lmdb` package would leave
+ * its read transaction open for good, and LMDB could then reuse no page.
+ */
+function requireStack(): void {
+  Reflect.apply(Function.prototype, undefined, STACK_RESERVE);
 }
 
 /** Loads the native package on first use, so that a bundle that stores nothing on disk can run without it. */

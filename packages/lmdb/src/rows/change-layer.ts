@@ -1,5 +1,7 @@
-/** The changes of one group of entries, which can be rolled back, with caches that keep range scans over them fast. */
-import { mergedChanges, mergedRows, type Row, type RowChange, SortedChanges } from './sorted-changes.ts';
+/** The changes of one group of entries, which can be rolled back. */
+
+import { QueueHeads, RemovedRuns } from './scan-caches.ts';
+import { mergedChanges, type Row, type RowChange, SortedChanges } from './sorted-changes.ts';
 import type { RowKey, RowRange } from './state-key.ts';
 
 /** The approximate memory overhead of one change: its key and its map entry. */
@@ -11,26 +13,45 @@ export interface RowSource {
   rows(range: RowRange, mayChange: boolean): Iterator<Row, unknown>;
 }
 
-interface UndoRecord {
-  readonly key: RowKey;
-  readonly before: Uint8Array | null | undefined;
-  /** The size of the layer before this change. */
+/** The position of a changed row. Rows are numbered in the order of their first change. */
+type Slot = number;
+
+/** What a running call of `atomically` needs to undo its changes. */
+interface Level {
+  readonly outer: Level | null;
+  /** The rows from this slot on are new to the layer, so they are undone by dropping them. */
+  readonly firstSlot: Slot;
+  /** The first content of each older slot that the call has changed. */
+  saved: Map<Slot, { readonly value: Uint8Array | null; readonly cost: number }> | null;
+  readonly writeCount: number;
   readonly sizeBytes: number;
+  readonly cost: number;
 }
 
-/** Maps each changed key to its new value, or to `null` for a removed row. Values are replaced but never modified. */
+/**
+ * Maps each changed key to its new value, or to `null` for a removed row. Values are replaced but never modified.
+ *
+ * The stack may overflow in any method. The outermost `atomically` must then still undo everything, so each method notes
+ * how to undo a change before it makes that change.
+ */
 export class ChangeLayer {
   /** The number of calls of `set`. */
   writeCount = 0;
-  readonly #changes = new Map<RowKey, Uint8Array | null>();
-  #sorted = SortedChanges.NONE;
   /**
-   * The changes that are not in `#sorted` yet. Sorting is deferred to the first range scan; most workloads have none.
+   * The sum of the costs that `set` has received during the outermost `atomically`. Only the last one of each row counts,
+   * so the sum does not depend on the entries that share the group.
    */
-  #unsorted: Map<RowKey, Uint8Array | null> = this.#changes;
+  cost = 0;
+  readonly #slots = new Map<RowKey, Slot>();
+  readonly #keys: RowKey[] = [];
+  readonly #values: (Uint8Array | null)[] = [];
+  readonly #costs: number[] = [];
+  /** The first `#sortedCount` slots, apart from later changes to those in `#outdated`. Most workloads never sort. */
+  #sorted = SortedChanges.NONE;
+  #sortedCount = 0;
+  #outdated: Set<Slot> | null = null;
   #sizeBytes = 0;
-  /** The undo log of the running `atomically` call. */
-  #undo: UndoRecord[] | null = null;
+  #level: Level | null = null;
   #removed: RemovedRuns | null = null;
   #heads: QueueHeads | null = null;
   /** Whether a changed row exists without this layer, for the rows that `addedRows` has looked up. */
@@ -46,7 +67,7 @@ export class ChangeLayer {
   }
 
   get count(): number {
-    return this.#changes.size;
+    return this.#keys.length;
   }
 
   /** The approximate memory used by the changes. */
@@ -56,47 +77,48 @@ export class ChangeLayer {
 
   /** Returns `undefined` if this layer has no change for the row. */
   get(key: RowKey): Uint8Array | null | undefined {
-    return this.#changes.get(key);
+    const slot = this.#slots.get(key);
+    return slot === undefined ? undefined : this.#values[slot];
   }
 
-  set(key: RowKey, value: Uint8Array | null): void {
+  set(key: RowKey, value: Uint8Array | null, cost = 0): void {
     this.writeCount += 1;
-    const before = this.#changes.get(key);
-    this.#undo?.push({ key, before, sizeBytes: this.#sizeBytes });
     this.derived.delete(key);
-    this.#changes.set(key, value);
-    if (this.#unsorted !== this.#changes) {
-      this.#unsorted.set(key, value);
+    const slot = this.#slots.get(key) ?? this.#add(key);
+    const level = this.#level;
+    if (level !== null && slot < level.firstSlot && level.saved?.has(slot) !== true) {
+      level.saved ??= new Map();
+      level.saved.set(slot, { value: this.#values[slot] ?? null, cost: this.#costs[slot] ?? 0 });
     }
+    this.#sizeBytes += (value?.length ?? 0) - (this.#values[slot]?.length ?? 0);
+    this.cost += cost - (this.#costs[slot] ?? 0);
+    this.#store(slot, value, cost);
     this.#heads?.onChange(key, value === null);
     if (value !== null) {
       this.#removed?.onPut(key);
     }
-    if (before === undefined) {
-      this.#sizeBytes += CHANGE_BYTES + key.length;
-    }
-    this.#sizeBytes += (value?.byteLength ?? 0) - (before?.byteLength ?? 0);
   }
 
   /** Runs a function that changes rows, and rolls its changes back if it throws. Calls may be nested. */
   atomically<T>(change: () => T): T {
-    const outer = this.#undo;
-    const undo = outer ?? [];
-    const start = undo.length;
-    this.#undo = undo;
+    const { writeCount, sizeBytes, cost } = this;
+    const level: Level = { outer: this.#level, firstSlot: this.count, saved: null, writeCount, sizeBytes, cost };
+    this.#level = level;
     try {
-      return change();
+      const result = change();
+      this.#keep(level);
+      return result;
     } catch (error) {
-      this.#rollBack(undo.splice(start));
+      this.#rollBack(level);
       throw error;
-    } finally {
-      this.#undo = outer;
     }
   }
 
-  /** The changes in insertion order. */
-  entries(): Iterable<RowChange> {
-    return this.#changes;
+  /** The changes in the order in which their rows were first changed. */
+  *entries(fromSlot: Slot = 0): Generator<RowChange, void> {
+    for (let slot = fromSlot; slot < this.#keys.length; slot += 1) {
+      yield this.#changeAt(slot);
+    }
   }
 
   /**
@@ -123,12 +145,12 @@ export class ChangeLayer {
 
   /** A snapshot of the changes in a range, as sources for `mergedRows`, newest first. */
   sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {
-    if (this.#unsorted.size > 0) {
-      const sorted = this.#sorted.with(this.#unsorted);
-      const unsorted = new Map<RowKey, Uint8Array | null>();
-      // Assign only after both are built, so that a failure (such as a stack overflow) leaves the layer consistent.
-      this.#sorted = sorted;
-      this.#unsorted = unsorted;
+    const { count } = this;
+    if (this.#sortedCount < count || this.#outdated !== null) {
+      const outdated = Array.from(this.#outdated ?? [], (slot) => this.#changeAt(slot));
+      this.#sorted = this.#sorted.with([...outdated, ...this.entries(this.#sortedCount)]);
+      this.#sortedCount = count;
+      this.#outdated = null;
     }
     return this.#sorted.sources(range);
   }
@@ -146,128 +168,81 @@ export class ChangeLayer {
     return this.#removed.rows(range, (rest) => [...this.sources(rest), below.rows(rest, true)]);
   }
 
-  #rollBack(replaced: readonly UndoRecord[]): void {
-    if (replaced.length === 0) {
-      return;
-    }
-    this.derived.clear();
-    this.#removed = null;
-    this.#heads = null;
-    for (const { key, before, sizeBytes } of replaced.toReversed()) {
-      if (before === undefined) {
-        this.#changes.delete(key);
-      } else {
-        this.#changes.set(key, before);
-      }
-      this.#sizeBytes = sizeBytes;
-    }
-    this.#sorted = SortedChanges.NONE;
-    this.#unsorted = this.#changes;
-  }
-}
-
-/** A key range `[from, to)` that is known to contain no rows. */
-interface RemovedRun {
-  readonly from: RowKey;
-  readonly to: RowKey;
-}
-
-/** The number of runs to remember. Every put is compared with each run. The least recently used is evicted. */
-const RUNS_MAX = 16;
-
-/**
- * Remembers key ranges whose rows have all been removed. Until the removals are written to disk, a range scan has to
- * skip each of them. Without this cache, a table that is used as a queue would rescan all dequeued rows every time it
- * looks for its head.
- */
-export class RemovedRuns {
-  #runs: readonly RemovedRun[] = [];
-  #putCount = 0;
-
-  /** Like `mergedRows`, but skips the leading removed rows that an earlier scan of the range has already passed. */
-  rows(range: RowRange, sources: (range: RowRange) => readonly Iterator<RowChange, unknown>[]): Generator<Row, void> {
-    const { from, to, isReverse, isAfterFrom = false } = range;
-    const known = this.#runs.find((run) =>
-      isReverse ? run.to === to && run.from > from : run.from === from && run.to < to,
-    );
-    let rest = range;
-    if (known !== undefined) {
-      rest = isReverse ? { ...range, to: known.from } : { from: known.to, to, isReverse };
-    }
-    const putCount = this.#putCount;
-    return mergedRows(sources(rest), isReverse, (key) => {
-      // Record the empty range only if no row was put since the scan began. The scan does not see such a row, which
-      // might lie within the range.
-      const wasRowPut = putCount !== this.#putCount;
-      if (!isAfterFrom && key !== from && !wasRowPut) {
-        const run = isReverse ? { from: key, to } : { from, to: key };
-        this.#runs = [run, ...this.#runs.filter((other) => other !== known)].slice(0, RUNS_MAX);
-      }
-    });
+  #changeAt(slot: Slot): RowChange {
+    return [this.#keys[slot] ?? '', this.#values[slot] ?? null];
   }
 
-  /** Must be called for every row that is put into the sources, before the next range is read. */
-  onPut(key: RowKey): void {
-    this.#putCount += 1;
-    const isBroken = ({ from, to }: RemovedRun): boolean => from <= key && key < to;
-    if (this.#runs.some(isBroken)) {
-      this.#runs = this.#runs.filter((run) => !isBroken(run));
-    }
-  }
-}
-
-interface Head {
-  readonly range: RowRange;
-  /** The current first rows of the range. More rows may follow. */
-  rows: Row[];
-  /** The number of rows to read next time. It grows only if all rows of the last read were consumed. */
-  count: number;
-}
-
-/** The number of ranges to cache. Every change is compared with each of them. */
-const HEADS_MAX = 8;
-const READ_AHEAD = Object.freeze({ growth: 4, rowsMax: 64, bytesMax: 64 * 1024 });
-
-/** Reads ahead in ranges that are used as queues, because seeking to a row costs far more than reading the next one. */
-class QueueHeads {
-  #heads: readonly Head[] = [];
-
-  /** Returns the first row of a range as a one-element array, or an empty array if there is none. */
-  first(range: RowRange, read: () => Iterable<Row>): Row[] {
-    const known = this.#heads.find(
-      ({ range: { from, to, isReverse } }) => from === range.from && to === range.to && isReverse === range.isReverse,
-    );
-    if (known !== undefined && known.rows.length > 0) {
-      return known.rows.slice(0, 1);
-    }
-    const rows: Row[] = [];
-    let sizeBytes = 0;
-    for (const row of read()) {
-      rows.push(row);
-      sizeBytes += row[1].byteLength;
-      if (rows.length >= (known?.count ?? 1) || sizeBytes >= READ_AHEAD.bytesMax) {
-        break;
-      }
-    }
-    const head = { range, rows, count: Math.min(READ_AHEAD.growth * rows.length, READ_AHEAD.rowsMax) };
-    this.#heads = [head, ...this.#heads.filter((other) => other !== known)].slice(0, HEADS_MAX);
-    return rows.slice(0, 1);
+  #add(key: RowKey): Slot {
+    const slot = this.#keys.push(key) - 1;
+    this.#values.push(null);
+    this.#costs.push(0);
+    this.#slots.set(key, slot);
+    this.#sizeBytes += CHANGE_BYTES + key.length;
+    return slot;
   }
 
-  /** Updates or discards the cached rows that a change affects. Must be called for every change. */
-  onChange(key: RowKey, isRemoval: boolean): void {
-    for (const head of this.#heads) {
-      const { from, to, isReverse } = head.range;
-      const last = head.rows.at(-1)?.[0];
-      if (isRemoval && key === head.rows[0]?.[0]) {
-        head.rows.shift();
-      } else if (last !== undefined) {
-        const isInCachedPart = isReverse ? last <= key && key < to : from <= key && key <= last;
-        if (isInCachedPart) {
-          head.rows = [];
-          head.count = 1;
+  #store(slot: Slot, value: Uint8Array | null, cost: number): void {
+    if (slot < this.#sortedCount) {
+      this.#outdated ??= new Set();
+      this.#outdated.add(slot);
+    }
+    this.#values[slot] = value;
+    this.#costs[slot] = cost;
+  }
+
+  /** Ends a level that has succeeded. An inner level is still open only if its own end has overflowed the stack. */
+  #keep(level: Level): void {
+    for (let ended = this.#level; ended !== null && ended !== level.outer; ended = ended.outer) {
+      const { outer, saved } = ended;
+      if (outer === null) {
+        this.#clearCosts(ended);
+      } else if (saved !== null) {
+        for (const [slot, content] of saved) {
+          if (slot < outer.firstSlot) {
+            outer.saved ??= new Map();
+            outer.saved.getOrInsert(slot, content);
+          }
         }
       }
     }
+    this.#level = level.outer;
+  }
+
+  #clearCosts({ firstSlot, saved }: Level): void {
+    if (this.cost !== 0) {
+      this.cost = 0;
+      this.#costs.fill(0, firstSlot);
+      for (const slot of saved?.keys() ?? []) {
+        this.#costs[slot] = 0;
+      }
+    }
+  }
+
+  #rollBack(level: Level): void {
+    const { firstSlot } = level;
+    if (this.writeCount !== level.writeCount) {
+      this.derived.clear();
+      this.#removed = null;
+      this.#heads = null;
+      for (let ended = this.#level; ended !== null && ended !== level.outer; ended = ended.outer) {
+        for (const [slot, { value, cost }] of ended.saved ?? []) {
+          this.#store(slot, value, cost);
+        }
+      }
+      for (let slot = firstSlot; slot < this.#keys.length; slot += 1) {
+        this.#slots.delete(this.#keys[slot] ?? '');
+      }
+      this.#keys.length = firstSlot;
+      this.#values.length = firstSlot;
+      this.#costs.length = firstSlot;
+      if (this.#sortedCount > firstSlot) {
+        this.#sorted = SortedChanges.NONE;
+        this.#sortedCount = 0;
+        this.#outdated = null;
+      }
+    }
+    this.#sizeBytes = level.sizeBytes;
+    this.cost = level.cost;
+    this.#level = level.outer;
   }
 }

@@ -1,8 +1,10 @@
 /** The rows of a transaction by their encoded keys, which the library's tables compare and use as positions. */
 
+import { costOfPut, costOfRemoval, sizeOf } from './change-budget.ts';
 import type { Row } from './sorted-changes.ts';
 import { BEYOND, NAMED_TABLES, type RowKey, type RowRange, splitRowKey, tablePrefix } from './state-key.ts';
-import { encodeRowValue, type StateReadTransaction, scopeOf, type TransactionScope } from './state-transaction.ts';
+import { encodeRowValue, type StateReadTransaction, scopeOf } from './state-transaction.ts';
+import type { Rules, TransactionScope } from './transaction-scope.ts';
 
 /** Returns the range of all rows of the table that has this prefix. */
 export function allRowsOf(prefix: RowKey): RowRange {
@@ -14,6 +16,10 @@ export class EncodedRows {
 
   constructor(transaction: StateReadTransaction) {
     this.#scope = scopeOf(transaction);
+  }
+
+  get rules(): Rules {
+    return this.#scope.rules;
   }
 
   bytes(at: RowKey): Uint8Array | null {
@@ -81,5 +87,28 @@ export class EncodedRows {
       yield name;
       at = this.first({ ...NAMED_TABLES, from: tablePrefix(name) + BEYOND });
     }
+  }
+}
+
+/** Like `EncodedRows`, for the application's rows and their index entries, whose changes count against the budget. */
+export class CountedRows extends EncodedRows {
+  readonly #scope: TransactionScope;
+
+  constructor(transaction: StateReadTransaction) {
+    super(transaction);
+    this.#scope = scopeOf(transaction);
+  }
+
+  override put(at: RowKey, value: unknown): void {
+    this.putEncoded(at, encodeRowValue(value), sizeOf(value));
+  }
+
+  /** @param size - The result of `sizeOf` for the value. */
+  putEncoded(at: RowKey, bytes: Uint8Array, size: number): void {
+    this.#scope.set(at, bytes, costOfPut(at, size));
+  }
+
+  override remove(at: RowKey): void {
+    this.#scope.set(at, null, costOfRemoval(at));
   }
 }

@@ -9,6 +9,8 @@
  *   string  = UTF-8, with 0x00 escaped as 0x00 0xff | 0x00
  * ```
  *
+ * In the keys of declared tables, an unpaired surrogate has the three bytes of its code point, as in WTF-8.
+ *
  * Numbers sort first, then strings, then lists. Numbers sort by value, strings by code point, and lists by the first
  * part that differs; a list sorts before any longer list that starts with it. In a key, the byte after a prefix is
  * never 0xff, so all keys with a given prefix are in `[prefix, prefix + 0xff)`.
@@ -110,11 +112,11 @@ export function tablePrefix(table: string): RowKey {
   if (table === '') {
     throw new TypeError('a table name must not be empty');
   }
-  return `${ROW}${stringBytes(table)}${END}`;
+  return `${ROW}${wellFormed(stringBytes(table), table)}${END}`;
 }
 
 export function rowKey(prefix: RowKey, key: StateKey): RowKey {
-  const bytes = keyBytes(key, prefix);
+  const bytes = wellFormed(keyBytes(key, prefix), key);
   if (bytes.length > ROW_KEY_BYTES_MAX) {
     throw new RangeError(`key has ${bytes.length} bytes including its table name; the limit is ${ROW_KEY_BYTES_MAX}`);
   }
@@ -128,7 +130,7 @@ export function rowRange<Key extends StateKey>(prefix: RowKey, range: KeyRange<K
     if (range.from !== undefined || range.to !== undefined) {
       throw new TypeError("pass 'prefix', or 'from' and 'to'");
     }
-    const bytes = checkedLength(prefix + prefixBytes(range.prefix));
+    const bytes = checkedLength(prefix + wellFormed(prefixBytes(range.prefix), range.prefix));
     return { from: bytes, to: bytes + BEYOND, isReverse };
   }
   const from = range.from === undefined ? prefix : rowKey(prefix, range.from);
@@ -288,10 +290,38 @@ function stringBytes(text: string): string {
   if (isPlain(text)) {
     return text;
   }
-  if (!text.isWellFormed()) {
+  const bytes = text.isWellFormed() ? utf8Of(text) : text.replace(NOT_ASCII, utf8Of);
+  return bytes.replaceAll(END, ESCAPED);
+}
+
+/** Matches an unpaired surrogate, or else a run of other characters that take several bytes. */
+const NOT_ASCII = /(\p{Surrogate})|[^\p{ASCII}\p{Surrogate}]+/gu;
+
+/** Matches the bytes of an unpaired surrogate, or else those of a run of other characters that take several bytes. */
+const NOT_ASCII_BYTES = /(\xed[\xa0-\xbf].)|(?:[\x80-\xec\xee-\xff]|\xed(?![\xa0-\xbf]))+/gs;
+
+function utf8Of(text: string, surrogate?: string): string {
+  if (surrogate === undefined) {
+    return Buffer.from(text).toString('latin1');
+  }
+  const code = surrogate.charCodeAt(0);
+  return String.fromCharCode(0xed, 0x80 | ((code >> 6) & 0x3f), 0x80 | (code & 0x3f));
+}
+
+function textOf(bytes: string, surrogate?: string): string {
+  if (surrogate === undefined) {
+    return Buffer.from(bytes, 'latin1').toString();
+  }
+  return String.fromCharCode(0xd000 | ((bytes.charCodeAt(1) & 0x3f) << 6) | (bytes.charCodeAt(2) & 0x3f));
+}
+
+/** Returns `bytes`, which encode `key`. @throws RangeError if the key has an unpaired surrogate */
+function wellFormed(bytes: string, key: StateKey): string {
+  const text = bytes.includes('\xed') && [key].flat().find((part) => typeof part === 'string' && !part.isWellFormed());
+  if (text) {
     throw new RangeError(`${JSON.stringify(text)} contains an unpaired surrogate`);
   }
-  return Buffer.from(text).toString('latin1').replaceAll(END, ESCAPED);
+  return bytes;
 }
 
 function readPart(reader: { readonly bytes: string; at: number }): string | number {
@@ -307,7 +337,11 @@ function readPart(reader: { readonly bytes: string; at: number }): string | numb
   }
   reader.at = end + 1;
   const text = bytes.slice(start, end);
-  return isPlain(text) ? text : Buffer.from(text.replaceAll(ESCAPED, END), 'latin1').toString();
+  if (isPlain(text)) {
+    return text;
+  }
+  const unescaped = text.replaceAll(ESCAPED, END);
+  return unescaped.includes('\xed') ? unescaped.replace(NOT_ASCII_BYTES, textOf) : textOf(unescaped);
 }
 
 /** True for ASCII without NUL, which needs no encoding. */

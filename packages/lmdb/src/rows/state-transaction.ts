@@ -1,21 +1,23 @@
 /** The transactions and tables through which an application reads and modifies its state. */
 
 import { types } from 'node:util';
-import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { Commands } from 'zlayer-consensus/ports';
-import { checkOptions, type OptionRules, ValueCodec } from 'zlayer-consensus/toolkit';
-import type { ChangeLayer, RowSource } from './change-layer.ts';
+import { checkOptions, heapForStateBytes, type OptionRules, ValueCodec } from 'zlayer-consensus/toolkit';
+import { BUDGET_HEAP_SHARE, costOfPut, costOfRemoval, sizeOf } from './change-budget.ts';
+import type { ChangeLayer } from './change-layer.ts';
 import type { Row } from './sorted-changes.ts';
 import {
   type KeyRange,
   keyOf,
+  RECORDS,
   type RowKey,
-  type RowRange,
   rowKey,
   rowRange,
   type StateKey,
   tablePrefix,
 } from './state-key.ts';
+import { BUDGET_RECORD, budgetIn, CLUSTER_VERSION_RECORD, versionIn } from './stored-versions.ts';
+import { type MistakeCheck, type Rules, type StateRows, TransactionScope } from './transaction-scope.ts';
 
 /** Options for `StateReadTable.range`. */
 export interface RangeOptions<Key extends StateKey> extends KeyRange<Key> {
@@ -59,6 +61,7 @@ export interface StateTable<Key extends StateKey, Value> extends StateReadTable<
    * @param value Any value that `msgpackCodec` accepts except `undefined`; at most 256 MiB when encoded.
    * @throws SerializationError (`SERIALIZATION`) if the value is not plain data
    * @throws TypeError, RangeError if the key is invalid, the value is `undefined`, or either is too large
+   * @throws RangeError (`TOO_MANY_CHANGES`) beyond `maxChangeBytes`. The request then fails, even if it catches the error.
    */
   put(key: Key, value: Value): void;
   /** Removes a row. Does nothing if there is no row with this key. */
@@ -83,37 +86,29 @@ export interface StateTransaction {
   atomically<T>(change: () => T): T;
 }
 
-/** The rows that a transaction's changes are layered over. */
-export interface StateRows extends RowSource {
-  /** Returns the encoded value, or `null` if there is no such row. The value is valid only until the next read. */
-  get(key: RowKey, mayChange: boolean): Uint8Array | null;
-  count(range: RowRange): number;
-}
-
-type RowIterator = Iterator<Row, unknown>;
-
 /** The maximum size of an encoded value. */
 export const VALUE_BYTES_MAX: number = 256 * 1024 * 1024;
-
-/** The number of rows for which results of `derive` are kept. */
-const DERIVED_MAX = 64;
 
 const SCOPE = Symbol('scope');
 
 const values = new ValueCodec('value');
 
-/**
- * Runs a check that throws if the application has misused the API, for example by passing an unknown option.
- *
- * It is `null` for the entries before `CHECKED_CLUSTER_VERSION`. Such calls were accepted there, so throwing in a replay
- * would produce a different state from the same log.
- */
-export type MistakeCheck = ((check: () => void) => void) | null;
-
+/** From this cluster version on, a misuse of the API throws. See `MistakeCheck`. */
 const CHECKED_CLUSTER_VERSION = 7;
 
 /** Refuses every misuse. */
 const STRICT: MistakeCheck = (check) => check();
+
+/** The share of the budget for `Rules.knownBytesMax`. It decides the results of entries. */
+const KNOWN_SHARE = 1 / 16;
+
+const QUERY_RULES: Rules = Object.freeze({
+  checkMistake: STRICT,
+  clusterVersion: Number.POSITIVE_INFINITY,
+  budget: Number.POSITIVE_INFINITY,
+  knownBytesMax: KNOWN_SHARE * BUDGET_HEAP_SHARE * heapForStateBytes(),
+  watchesHeap: true,
+});
 
 /** The options of `range`. `count` accepts the same options, so that one object can be passed to both methods. */
 const RANGE_OPTIONS: OptionRules<RangeOptions<StateKey>> = {
@@ -123,171 +118,6 @@ const RANGE_OPTIONS: OptionRules<RangeOptions<StateKey>> = {
   reverse: true,
   limit: true,
 };
-
-/**
- * The state of one transaction: its changes layered over the stored rows. It is usable until `close`.
- *
- * A failure here, such as a corrupt row, occurs on this node only. If the application caught it and continued, this
- * replica would diverge. After a failure, every further operation therefore throws, and so does the entire call.
- */
-export class TransactionScope {
-  readonly checkMistake: MistakeCheck;
-  readonly #rows: StateRows;
-  readonly #changes: ChangeLayer | null;
-  #ranges: Set<RowIterator> | null = null;
-  #isOpen = true;
-  #failure: { readonly error: unknown } | null = null;
-
-  constructor(rows: StateRows, changes: ChangeLayer | null, checkMistake: MistakeCheck) {
-    this.checkMistake = checkMistake;
-    this.#rows = rows;
-    this.#changes = changes;
-  }
-
-  get(key: RowKey): Uint8Array | null {
-    this.check();
-    try {
-      const change = this.#changes?.get(key);
-      return change === undefined ? this.#rows.get(key, this.#changes !== null) : change;
-    } catch (error) {
-      throw this.#fail(error);
-    }
-  }
-
-  /**
-   * Returns what `derive` makes of a row's encoded value. Requests share the result until the row changes,
-   * so it must never be modified, and never reach the application. It is for the few rows that each request reads.
-   * A result of `undefined` is not shared.
-   */
-  derive<T>(key: RowKey, derive: (bytes: Uint8Array | null) => T): T {
-    this.check();
-    // Safe: all callers derive the same from one row.
-    const known = this.#changes?.derived.get(key) as T | undefined;
-    if (known !== undefined) {
-      return known;
-    }
-    const result = derive(this.get(key));
-    this.share(key, result);
-    return result;
-  }
-
-  /** Sets the result of `derive` for a row, as it is now. */
-  share(key: RowKey, result: unknown): void {
-    const derived = this.#changes?.derived;
-    if (derived?.size === DERIVED_MAX) {
-      derived.clear();
-    }
-    derived?.set(key, result);
-  }
-
-  count(range: RowRange): number {
-    this.check();
-    try {
-      const storedCount = this.#rows.count(range);
-      const addedCount = this.#changes?.addedRows(range, (key) => this.#rows.get(key, true)) ?? 0;
-      return storedCount + addedCount;
-    } catch (error) {
-      throw this.#fail(error);
-    }
-  }
-
-  set(key: RowKey, value: Uint8Array | null): void {
-    this.check();
-    try {
-      this.#changes?.set(key, value);
-    } catch (error) {
-      throw this.#fail(error);
-    }
-  }
-
-  /** Returns a snapshot of the first `limit` rows in a range. */
-  range(range: RowRange, limit: number): IteratorObject<Row, undefined> {
-    this.check();
-    try {
-      const rows = this.#changes?.rowsOver(this.#rows, range, limit) ?? this.#rows.rows(range, false);
-      this.#ranges ??= new Set();
-      this.#ranges.add(rows);
-      return new ScopedRows(this, rows, limit);
-    } catch (error) {
-      throw this.#fail(error);
-    }
-  }
-
-  next(rows: RowIterator): IteratorResult<Row, unknown> {
-    this.check();
-    try {
-      return rows.next();
-    } catch (error) {
-      throw this.#fail(error);
-    }
-  }
-
-  decode(bytes: Uint8Array): unknown {
-    try {
-      return values.decode(bytes);
-    } catch (error) {
-      throw this.#fail(error);
-    }
-  }
-
-  release(rows: RowIterator): void {
-    rows.return?.();
-    this.#ranges?.delete(rows);
-  }
-
-  check(): void {
-    if (this.#failure !== null) {
-      throw this.#failure.error;
-    }
-    if (!this.#isOpen) {
-      throw new TypeError('the transaction is closed: use it only inside the function it was passed to');
-    }
-  }
-
-  close(): void {
-    this.#isOpen = false;
-    for (const rows of this.#ranges ?? []) {
-      rows.return?.();
-    }
-    this.#ranges = null;
-  }
-
-  #fail(cause: unknown): unknown {
-    const isStoreError = ConsensusError.is(cause) && (cause.code === 'STORAGE' || cause.code === 'CORRUPTION');
-    const error = isStoreError ? cause : new StorageError('the state could not be read or changed', cause);
-    this.#failure ??= { error };
-    return error;
-  }
-}
-
-/** The rows of `TransactionScope.range`. It releases them when it ends. */
-class ScopedRows extends Iterator<Row, undefined> {
-  readonly #scope: TransactionScope;
-  readonly #rows: RowIterator;
-  #left: number;
-
-  constructor(scope: TransactionScope, rows: RowIterator, limit: number) {
-    super();
-    this.#scope = scope;
-    this.#rows = rows;
-    this.#left = limit;
-  }
-
-  next(): IteratorResult<Row, undefined> {
-    const next = this.#left >= 1 ? this.#scope.next(this.#rows) : null;
-    if (next === null || next.done === true) {
-      return this.return();
-    }
-    this.#left -= 1;
-    return next;
-  }
-
-  override return(): IteratorReturnResult<undefined> {
-    this.#left = 0;
-    this.#scope.release(this.#rows);
-    return { done: true, value: undefined };
-  }
-}
 
 class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Value> {
   protected readonly scope: TransactionScope;
@@ -310,12 +140,12 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
   }
 
   count(range: KeyRange<Key> = {}): number {
-    this.scope.checkMistake?.(() => checkRangeOptions('count', range));
+    this.scope.rules.checkMistake?.(() => checkRangeOptions('count', range));
     return this.scope.count(rowRange(this.prefix, range));
   }
 
   range(options: RangeOptions<Key> = {}): IterableIterator<readonly [Key, Value]> {
-    this.scope.checkMistake?.(() => checkRangeOptions('range', options));
+    this.scope.rules.checkMistake?.(() => checkRangeOptions('range', options));
     const limit = options.limit ?? Number.POSITIVE_INFINITY;
     // The comparison is also false for NaN.
     const isValidLimit = limit >= 0;
@@ -330,11 +160,13 @@ class ReadTable<Key extends StateKey, Value> implements StateReadTable<Key, Valu
 class WriteTable<Key extends StateKey, Value> extends ReadTable<Key, Value> implements StateTable<Key, Value> {
   put(key: Key, value: Value): void {
     const bytes = encodeRowValue(value);
-    this.scope.set(rowKey(this.prefix, key), bytes);
+    const at = rowKey(this.prefix, key);
+    this.scope.set(at, bytes, this.scope.isBudgeted ? costOfPut(at, sizeOf(value)) : 0);
   }
 
   remove(key: Key): void {
-    this.scope.set(rowKey(this.prefix, key), null);
+    const at = rowKey(this.prefix, key);
+    this.scope.set(at, null, costOfRemoval(at));
   }
 }
 
@@ -389,17 +221,24 @@ class TableRows<Key extends StateKey, Value> implements IterableIterator<readonl
 
 /** Runs `read` in a read-only transaction, which is closed when it returns. */
 export function runRead<T>(rows: StateRows, read: (transaction: StateReadTransaction) => T): T {
-  const scope = new TransactionScope(rows, null, STRICT);
+  const scope = new TransactionScope(rows, null, QUERY_RULES);
   const table = <Key extends StateKey, Value>(name: string) => new ReadTable<Key, Value>(scope, name);
   return runIn(scope, read, { table, [SCOPE]: scope });
 }
 
-/** Returns the check for the command that was last taken from `commands`. */
-export function mistakeCheckOf({ clusterVersion, reportMistake }: Commands<unknown, never>): MistakeCheck {
-  if (reportMistake !== undefined) {
-    return reportingTo(reportMistake);
-  }
-  return clusterVersion >= CHECKED_CLUSTER_VERSION ? STRICT : null;
+/** Returns the rules for the command that was last taken from `commands`. */
+export function rulesOf({ clusterVersion, changeBudget, reportMistake }: Commands<unknown, never>): Rules {
+  const byVersion = clusterVersion >= CHECKED_CLUSTER_VERSION ? STRICT : null;
+  const checkMistake = reportMistake === undefined ? byVersion : reportingTo(reportMistake);
+  const budget = changeBudget ?? Number.POSITIVE_INFINITY;
+  return { checkMistake, clusterVersion, budget, knownBytesMax: KNOWN_SHARE * budget, watchesHeap: false };
+}
+
+/** Returns the rules for a transaction that is never committed. */
+export function trialRulesOf(rows: StateRows): Rules {
+  const clusterVersion = versionIn(rows.get(RECORDS + CLUSTER_VERSION_RECORD, false));
+  const budget = budgetIn(rows.get(RECORDS + BUDGET_RECORD, false));
+  return { ...QUERY_RULES, clusterVersion, budget, knownBytesMax: KNOWN_SHARE * budget };
 }
 
 /** Runs `write` in a transaction whose changes go into `changes`. They are not rolled back if it throws. */
@@ -407,15 +246,15 @@ export function runWrite<T>(
   rows: StateRows,
   changes: ChangeLayer,
   write: (transaction: StateTransaction) => T,
-  checkMistake: MistakeCheck = STRICT,
+  rules: Rules,
 ): T {
-  const scope = new TransactionScope(rows, changes, checkMistake);
+  const scope = new TransactionScope(rows, changes, rules);
   const table = <Key extends StateKey, Value>(name: string) => new WriteTable<Key, Value>(scope, name);
   const atomically = <Result>(change: () => Result): Result => {
     scope.check();
     return changes.atomically(() => {
       const result = change();
-      scope.checkMistake?.(() => checkAtomicResult(result));
+      rules.checkMistake?.(() => checkAtomicResult(result));
       return result;
     });
   };
@@ -424,13 +263,7 @@ export function runWrite<T>(
 
 function runIn<Transaction, T>(scope: TransactionScope, run: (transaction: Transaction) => T, over: Transaction): T {
   try {
-    const result = run(over);
-    scope.check();
-    return result;
-  } catch (error) {
-    // The function may have caught a storage failure and thrown something else. The storage failure takes precedence.
-    scope.check();
-    throw error;
+    return scope.contain(() => run(over));
   } finally {
     scope.close();
   }

@@ -3,11 +3,11 @@
 import { ByteSlabs } from 'zlayer-consensus/toolkit';
 import { firstUnwrittenKey } from '../disk/sliced-write.ts';
 import type { StateEnvironment } from '../disk/state-environment.ts';
-import { RemovedRuns } from '../rows/change-layer.ts';
 import { hashOfRow, NO_ROWS, type RowSum, type RunningSums } from '../rows/row-sums.ts';
+import { RemovedRuns } from '../rows/scan-caches.ts';
 import type { Row, RowChange } from '../rows/sorted-changes.ts';
 import { KEYS_PREFIX, type RowKey, type RowRange } from '../rows/state-key.ts';
-import type { StateRows } from '../rows/state-transaction.ts';
+import type { StateRows } from '../rows/transaction-scope.ts';
 import { ChangeWindow } from './change-window.ts';
 import { hashOfKey, NO_SLOT } from './key-index.ts';
 
@@ -96,6 +96,11 @@ export class BufferedRows implements StateRows {
       sums.addChange(key, hash - (before?.hash ?? 0), (value?.length ?? 0) - (before?.sizeBytes ?? 0));
     }
     this.#lookups.clear();
+  }
+
+  /** The size of the window that is being written; 0 if there is none. */
+  get writingBytes(): number {
+    return this.#writing?.window.sizeBytes ?? 0;
   }
 
   /** Returns `pending`, which no longer changes, and stays visible until `endWrite`. */

@@ -2,9 +2,9 @@
 
 import { types } from 'node:util';
 import { type ConsensusError, FailedRequest, type Migrations, StorageError } from 'zlayer-consensus';
+import type { Rehearsed } from 'zlayer-consensus/extension';
 import type {
   AppliedState,
-  Command,
   Commands,
   InPlaceSnapshot,
   RequestVersions,
@@ -16,49 +16,39 @@ import type {
   StateSnapshot,
   StoreIdentity,
   StoreOptions,
+  Trial,
+  VersionDeclarations,
 } from 'zlayer-consensus/ports';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/ports';
-import type { LockOptions } from 'zlayer-consensus/storage/files';
-import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
+import type { ApplyContext } from 'zlayer-consensus/storage/memory';
 import {
-  assertSynchronous,
-  BOOLEAN,
   checkMigrations,
   checkOptions,
   entryFailure,
-  LOCK_OPTIONS,
+  heapForStateBytes,
   MigrationRequest,
-  type OptionRules,
-  required,
-  runAtEntry,
-  STRING,
-  SYNC_FUNCTION,
   systemClock,
   systemFileSystem,
 } from 'zlayer-consensus/toolkit';
 import { finishSlicedWrite } from '../disk/sliced-write.ts';
 import { StateDirectory } from '../disk/state-directory.ts';
+import { BUDGET_HEAP_SHARE } from '../rows/change-budget.ts';
 import { ChangeLayer } from '../rows/change-layer.ts';
 import { NO_ROWS, sumsOf } from '../rows/row-sums.ts';
 import { RECORDS } from '../rows/state-key.ts';
-import {
-  type MistakeCheck,
-  mistakeCheckOf,
-  runRead,
-  runWrite,
-  type StateReadTransaction,
-  type StateRows,
-  type StateTransaction,
-} from '../rows/state-transaction.ts';
+import { rulesOf, runRead, type StateReadTransaction, type StateTransaction } from '../rows/state-transaction.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from '../snapshots/snapshot-format.ts';
 import { restoreState } from '../snapshots/state-snapshot.ts';
+import { Activation, executeCommand } from './execute-command.ts';
+import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from './options.ts';
 import { StateStore } from './state-store.ts';
+import { TrialChanges } from './trial-changes.ts';
 import { fillsGroup } from './write-policy.ts';
 
 /** A call to `apply` that is paused because too many changes are waiting to be written. */
 interface WaitingApply<Request, Response> {
   readonly commands: Commands<Request, Response>;
-  readonly resolve: () => void;
+  readonly resolve: (applying: void | Promise<void>) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -94,6 +84,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   readonly isDurable = true;
   readonly validate?: (request: Request) => unknown;
   readonly versions: RequestVersions;
+  readonly maxChangeBytes: number;
   readonly snapshotFormat: Required<SnapshotFormat> = {
     ids: [LMDB_STATE_CODEC_ID],
     verify: async (meta, codecId, chunks) => {
@@ -114,6 +105,11 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     reusableBytes: () => this.#opened?.store.environment.reusableBytes() ?? 0,
     freeBytes: () => systemFileSystem.freeBytes(this.#options.directory),
   };
+  /** @internal Returns the migrations for one activation. Declared tables add the changes of their indexes. */
+  migrationsFor: (
+    fromVersion: number,
+    declared: VersionDeclarations | null,
+  ) => Migrations<StateTransaction> | undefined = () => this.#options.migrations;
   readonly #options: LmdbStateMachineOptions<Request, Response>;
   /** True from the call of `open` until it fails or `close` is called. */
   #isInUse = false;
@@ -138,6 +134,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     checkMigrations(options.migrations, options.versions);
     this.#options = options;
     this.versions = options.versions ?? { min: 1, max: 1 };
+    const byHeap = options.fatalApplyErrors ? Number.POSITIVE_INFINITY : BUDGET_HEAP_SHARE * heapForStateBytes();
+    this.maxChangeBytes = options.maxChangeBytes ?? byHeap;
     if (options.validate !== undefined) {
       this.validate = options.validate;
     }
@@ -215,37 +213,34 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     });
   }
 
-  activationRequest(fromVersion: number, toVersion: number): unknown {
-    return MigrationRequest.between(this.#options.migrations, fromVersion, toVersion);
+  activationRequest(fromVersion: number, toVersion: number, declared: VersionDeclarations | null = null): unknown {
+    const migrations = this.migrationsFor(fromVersion, declared);
+    const request = MigrationRequest.between(migrations, fromVersion, toVersion);
+    return request && new Activation(request, migrations);
   }
 
   /** Runs the migrations in a transaction that is never committed. */
-  async tryMigration(fromVersion: number, context: ApplyContext): Promise<FailedRequest | null> {
-    const { migrations } = this.#options;
+  async tryMigration(fromVersion: number, context: ApplyContext, trial?: Trial): Promise<FailedRequest | null> {
+    const migrations = this.migrationsFor(fromVersion, trial?.declared ?? null);
     const request = MigrationRequest.between(migrations, fromVersion, context.version);
-    if (request === undefined) {
-      return null;
-    }
-    const { store } = this.#checkUsable('tryMigration');
-    const changes = new ChangeLayer();
-    const watchState = (): (() => boolean) => {
-      const { writeCount } = changes;
-      return () => changes.writeCount !== writeCount;
-    };
+    const changes = new TrialChanges(this.#checkUsable('tryMigration').store.rows);
     this.#isApplying = true;
     try {
-      return runWrite(store.rows, changes, (rows) => request.attempt(migrations, rows, context, watchState));
+      const failed = request === undefined ? null : changes.migrate(request, migrations, context);
+      if (failed === null) {
+        trial?.onResult?.(changes.checksum());
+      }
+      return failed;
     } finally {
       this.#isApplying = false;
     }
   }
 
-  /** Calls `run` in a transaction that is never committed, and returns the rows that it has changed. @internal */
-  rehearse(run: (transaction: StateTransaction) => void): { readonly value: unknown }[] {
-    const { store } = this.#checkUsable('rehearse');
-    const changes = new ChangeLayer();
-    runWrite(store.rows, changes, run);
-    return Array.from(changes.entries(), (value) => ({ value }));
+  /** Calls `run` in a transaction that is never committed, and returns its changes. @internal */
+  rehearse(run: (transaction: StateTransaction) => void): Rehearsed {
+    const changes = new TrialChanges(this.#checkUsable('rehearse').store.rows);
+    changes.run(run);
+    return changes;
   }
 
   /** @internal Call it from `apply` to have the changes so far written without waiting for a full batch. */
@@ -384,32 +379,35 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     }
     this.#waiting = null;
     try {
-      this.#applySome(waiting.commands);
-      waiting.resolve();
+      waiting.resolve(this.#applySome(waiting.commands));
     } catch (error) {
       waiting.reject(error);
     }
   }
 
-  /** Applies the next commands atomically. Stops early once their changes fill a group. */
-  #applySome(commands: Commands<Request, Response>): void {
+  /** Applies the next commands atomically. Stops early once their changes fill a group, or the stack has overflowed. */
+  #applySome(commands: Commands<Request, Response>): void | Promise<void> {
     const { store } = this.#checkUsable('apply');
     store.check();
     const changes = new ChangeLayer(store.derived);
     const startedMs = systemClock.nowMs();
+    let hasOverflowed = false;
     this.#isApplying = true;
     try {
       let command = commands.next();
       while (command !== null) {
         try {
-          commands.respond(this.#execute(store.rows, changes, command, mistakeCheckOf(commands)));
+          const response = executeCommand(
+            this.#options,
+            { rows: store.rows, changes, rules: rulesOf(commands) },
+            command,
+          );
+          hasOverflowed = response instanceof FailedRequest && response.isOverflow;
+          commands.respond(response);
         } catch (error) {
           throw entryFailure(command.context.logId, error, 'request');
         }
-        if (fillsGroup(changes)) {
-          break;
-        }
-        command = commands.next();
+        command = hasOverflowed || fillsGroup(changes) ? null : commands.next();
       }
       for (const [name, bytes] of commands.changedRecords()) {
         changes.set(RECORDS + name, bytes);
@@ -420,42 +418,28 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     } finally {
       this.#isApplying = false;
     }
-    store.commit(changes, commands.applied, startedMs);
+    return hasOverflowed
+      ? this.#commitIfConfirmed(store, changes, commands)
+      : store.commit(changes, commands.applied, startedMs);
   }
 
-  /**
-   * Adds the changes of one command to `changes`, all or none. If the application throws, returns a `FailedRequest`.
-   * In two cases the error is rethrown and stops the node: if `fatalApplyErrors` is set, and if the constructor of
-   * `FailedRequest` finds that the error may be specific to this node.
-   */
-  #execute(
-    rows: StateRows,
+  /** Another node may have completed the command that has overflowed here. The store learns nothing until that is known. */
+  async #commitIfConfirmed(
+    store: StateStore,
     changes: ChangeLayer,
-    { request, context }: Command<Request>,
-    checkMistake: MistakeCheck,
-  ): Response | FailedRequest {
-    const { apply, migrations, fatalApplyErrors = false } = this.#options;
+    commands: Commands<Request, Response>,
+  ): Promise<void> {
+    const { applied } = commands;
     try {
-      return changes.atomically(() => {
-        const response = runWrite(
-          rows,
-          changes,
-          (transaction) =>
-            request instanceof MigrationRequest
-              ? request.run(migrations, transaction, context)
-              : runAtEntry(context, apply, transaction, request, context),
-          checkMistake,
-        );
-        assertSynchronous(response, 'the request was not applied, and its transaction is closed');
-        // Safe: promises were excluded above.
-        return response as Response;
-      });
+      await (commands.confirmOverflows?.() ?? Promise.reject(new RangeError('the stack has overflowed')));
     } catch (error) {
-      if (fatalApplyErrors) {
-        throw error;
-      }
-      return new FailedRequest(error, { isUndone: true });
+      this.#failure = entryFailure(applied.lastApplied, error, 'library');
+      throw this.#failure;
     }
+    store.check();
+    // A replay would have to ask again, and the other members forget.
+    store.isWriteDue = true;
+    store.commit(changes, applied, systemClock.nowMs());
   }
 
   async #restore(directory: StateDirectory, meta: SnapshotMeta, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -557,50 +541,3 @@ interface OpenState {
    */
   readonly retired: Map<StateStore, Promise<void>>;
 }
-
-/** Options for `LmdbStateMachine`. */
-export interface LmdbStateMachineOptions<Request, Response> extends LockOptions {
-  /** A directory on a local disk, used by this state machine only. It is created if it does not exist. */
-  readonly directory: string;
-  /**
-   * Applies a request to the state. It must be synchronous and deterministic: if it uses anything but its arguments,
-   * the replicas diverge. While it runs, `Date.now()` is `context.timeMs`, and `Math.random()` is seeded from the entry.
-   * The transaction is valid only until `apply` returns. A request may change any number of rows, as long as the
-   * changes fit in memory.
-   *
-   * If `apply` throws, its changes are rolled back and the caller gets an `ApplyFailedError`. A disk failure stops the
-   * node, even if `apply` catches the error.
-   */
-  apply(transaction: StateTransaction, request: Request, context: ApplyContext): Synchronous<Response>;
-  /**
-   * Rejects a request that is invalid in any state, by throwing or by returning `false` (see
-   * `StateMachine.validate`). It runs synchronously on the leader before the request is appended, and the caller gets
-   * an `InvalidRequestError`. `apply` must still handle such requests, because an older release may have accepted them.
-   */
-  readonly validate?: (request: Request) => unknown;
-  /**
-   * The range of request versions that `apply` supports, `{ min, max }`. The active version is `context.version`. The
-   * cluster switches to a newer version as soon as all members support it. Default: version 1 only.
-   */
-  readonly versions?: RequestVersions | undefined;
-  /** Changes the shape of the state when a version is activated. See `Migrations`. Default: none. */
-  readonly migrations?: Migrations<StateTransaction> | undefined;
-  /**
-   * If true, an exception from `apply` stops the node instead of failing the request. Every node applies the same
-   * request, so this stops the entire cluster. It must be the same on all nodes. Default `false`.
-   */
-  readonly fatalApplyErrors?: boolean;
-  /** Called after each LMDB transaction with its duration in milliseconds, for metrics. It must not throw. */
-  readonly onWrite?: ((durationMs: number) => void) | undefined;
-}
-
-export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
-  directory: required(STRING),
-  ...LOCK_OPTIONS,
-  apply: required(SYNC_FUNCTION),
-  validate: SYNC_FUNCTION,
-  versions: true,
-  migrations: true,
-  fatalApplyErrors: BOOLEAN,
-  onWrite: SYNC_FUNCTION,
-};

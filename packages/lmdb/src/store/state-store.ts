@@ -101,7 +101,11 @@ export class StateStore {
 
   /** True if applies may continue. Also true after a failure, so that waiting applies fail instead of hanging. */
   get hasCapacity(): boolean {
-    return this.#write === null || !this.#policy.mustWait(this.rows.pending, this.#progress);
+    if (this.#write === null) {
+      return true;
+    }
+    const { pending, writingBytes } = this.rows;
+    return !this.#policy.isOversized(writingBytes) && !this.#policy.mustWait(pending, this.#progress);
   }
 
   /** Yields the library's named records, such as client sessions. */

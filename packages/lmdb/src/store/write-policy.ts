@@ -34,6 +34,9 @@ const WINDOW_APPLY_MS_MAX = 4000;
 /** A large window takes at most this share of the heap's limit. Two of them can be in memory, and half of each is in the heap. */
 const WINDOW_HEAP_SHARE = 1 / 8;
 
+/** One command can make a window of any size within its budget. Beyond this share of the heap, the next waits for its write. */
+const OVERSIZED_HEAP_SHARE = 1 / 6;
+
 /** At worst, each changed row adds a page to the file. A window may then take this share of the free space. */
 const WINDOW_DISK_SHARE = 1 / 8;
 const PAGE_BYTES = 4096;
@@ -54,11 +57,13 @@ export class WritePolicy {
   /** True once the state on disk has a cluster version that allows sliced writes. */
   canSlice = false;
   #large: Size;
+  readonly #oversizedBytes: number;
 
   /** @param heapBytes - The part of the heap that is available for data. */
   constructor(heapBytes: number) {
     const sizeBytes = Math.min(LARGE_WINDOW.sizeBytes, WINDOW_HEAP_SHARE * heapBytes);
     this.#large = { count: SMALL_WINDOW.count, sizeBytes };
+    this.#oversizedBytes = OVERSIZED_HEAP_SHARE * heapBytes;
   }
 
   /** Keeps large windows within the free space of the disk. A node stops writing only when little of it is left. */
@@ -95,6 +100,11 @@ export class WritePolicy {
   isSliced(window: Size): boolean {
     const isLarge = window.count > 2 * SLICE_MAX.changes || window.sizeBytes > 2 * BACKLOG_MAX.sizeBytes;
     return this.canSlice && isLarge && window.count > 0;
+  }
+
+  /** True if a window of this size leaves too little of the heap for a large command. */
+  isOversized(sizeBytes: number): boolean {
+    return sizeBytes > this.#oversizedBytes;
   }
 
   /**

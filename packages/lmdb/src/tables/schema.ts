@@ -91,10 +91,10 @@ export class Schema {
     return [...this.indexes.values()].filter((index) => index.sinceVersion <= version && version < index.untilVersion);
   }
 
-  /** The request versions that add or remove an index. */
+  /** The request versions that add or remove an index, in ascending order. */
   versions(): number[] {
     const all = [...this.indexes.values()].flatMap((index) => [index.sinceVersion, index.untilVersion]);
-    return all.filter((version) => version > 1 && Number.isFinite(version));
+    return [...new Set(all)].filter((version) => version > 1 && Number.isFinite(version)).sort((a, b) => a - b);
   }
 }
 

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Database } from '../../src/index.ts';
-import { EncodedRows } from '../../src/rows/encoded-rows.ts';
 import { ROW_KEY_BYTES_MAX } from '../../src/rows/state-key.ts';
 import { Catalogue } from '../../src/tables/catalogue.ts';
 import { openDatabase } from '../../src/tables/database.ts';
@@ -17,13 +16,8 @@ const schema = new Schema(tables);
 async function withThreeUsers(t: TestContext, check: (db: Database<typeof tables>) => void): Promise<void> {
   const fixture = await openFixture(t);
   await fixture.apply((transaction) => {
-    const access = {
-      transaction,
-      rows: new EncodedRows(transaction),
-      catalogue: Catalogue.declaredAt(schema, 1, true),
-    };
     // Safe: the schema has these tables.
-    const db = openDatabase(schema, access) as Database<typeof tables>;
+    const db = openDatabase(schema, transaction, Catalogue.declaredAt(schema, 1, true)) as Database<typeof tables>;
     for (const row of some(3)) {
       db.users.insert(row);
     }
@@ -56,7 +50,7 @@ test('the limit of a page is a positive integer, and a page that reaches the las
 test('a cursor that is longer than any key is a 400, although its checksum is right', (t) =>
   withThreeUsers(t, (db) => {
     for (const reverse of [false, true]) {
-      const bounds = boundsOf(schema.tables.get('users') ?? assert.fail(), 'page', { reverse });
+      const bounds = boundsOf(schema.tables.get('users') ?? assert.fail(), 'page', { reverse }, 8);
       const pageAfter = (keyBytes: number) =>
         db.users.page({ limit: 5, reverse, cursor: cursorOf(bounds, bounds.fixed.padEnd(keyBytes, 'x')) });
       assert.equal(pageAfter(ROW_KEY_BYTES_MAX).items.length, reverse ? 3 : 0);

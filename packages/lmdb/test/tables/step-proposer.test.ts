@@ -38,7 +38,6 @@ async function start(t: TestContext, rowCount: number) {
     // Safe: the proposer uses only these parts of the handle.
     handle: handle as never,
     schema,
-    minVersion: 1,
     read: (read) =>
       fixture.machine.read((transaction) => {
         const rows = new EncodedRows(transaction);
@@ -77,9 +76,10 @@ test('each step indexes 500 rows, and the version waits until the last one is co
   assert.deepEqual([prepare(NEXT), progress()], [true, undefined]);
 });
 
-test('a table that one step would cover is left to the activation', async (t) => {
-  const { prepare, commit } = await start(t, 500);
-  assert.deepEqual([prepare(NEXT), await commit()], [true, []]);
+test('only an empty table needs no step', async (t) => {
+  const [empty, small] = [await start(t, 0), await start(t, 1)];
+  assert.deepEqual([empty.prepare(NEXT), await empty.commit()], [true, []]);
+  assert.deepEqual([small.prepare(NEXT), await small.commit(), small.prepare(NEXT)], [false, ['fill-index 1'], true]);
 });
 
 test('a node that does not lead yet proposes no step, and the version waits even for a small table', async (t) => {
@@ -96,7 +96,7 @@ test('after a failed activation, a filled index is cleared, and is filled again 
   await commit();
   prepare(FAILED);
   assert.deepEqual(await commit(), ['clear-index 100', 'clear-index 0']);
-  assert.deepEqual([prepare(FAILED), await commit()], [true, []]);
+  assert.deepEqual([prepare(FAILED), await commit()], [false, []]);
   prepare(NEXT);
   assert.deepEqual(await commit(), ['fill-index 500', 'fill-index 600']);
 });

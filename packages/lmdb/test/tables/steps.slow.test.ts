@@ -170,7 +170,7 @@ test('large rows make the steps shorter', async (t) => {
   assert.equal(Object(requests.find((request) => Object(request).system === 'fill-index')).limit, 6);
 });
 
-test('the only node of a cluster starts once its index is filled, with or without steps', async () => {
+test('the only node of a cluster starts once its index is filled', async () => {
   for (const min of [1, 2]) {
     const base = await settingsIn(temporaryDirectory());
     const old = await startNode({ ...base, ...first });
