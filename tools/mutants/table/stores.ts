@@ -192,9 +192,9 @@ export const STORE_MUTANTS: readonly TestMutant[] = [
     bug: 'A request that throws keeps its changes, but is reported as undone.',
     patches: [
       {
-        file: 'packages/lmdb/src/store/lmdb-state-machine.ts',
-        search: 'changes.atomically(() => {',
-        replace: '((run: () => Response) => run())(() => {',
+        file: 'packages/lmdb/src/store/execute-command.ts',
+        search: 'changes.atomically(run)',
+        replace: 'run()',
       },
     ],
     ...caughtBy('state machine, basic'),
