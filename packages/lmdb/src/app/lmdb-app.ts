@@ -58,7 +58,7 @@ export function lmdbApp<Commands, Queries>(
 function refuseIndexes(transaction: StateReadTransaction): void {
   if (transaction.table(CATALOGUE_TABLE).count() > 0) {
     throw new StorageError(
-      'the state has indexes, which lmdbApp would not maintain: start a release with tableBuilder',
+      'the state has indexes or defaults, which lmdbApp would not maintain: start a release with tableBuilder',
     );
   }
 }

@@ -33,7 +33,7 @@ export function tableWriter<Tables extends Declarations>(
   const { version, claim }: DeclaredAccess = Reflect.get(rows, DECLARED_ACCESS);
   const catalogue = Catalogue.declaredAt(schema, version, true);
   const addCatalogue = claim(CATALOGUE_TABLE);
-  if (catalogue.indexes.length > 0) {
+  if (!catalogue.isEmpty) {
     addCatalogue(CATALOGUE_KEY, encodeRowValue(catalogue.toStored()));
   }
   const writers = Array.from(schema.tables, ([name, table]) => {

@@ -70,6 +70,10 @@ export class ChangeLayer {
     return this.#keys.length;
   }
 
+  get keys(): readonly RowKey[] {
+    return this.#keys;
+  }
+
   /** The approximate memory used by the changes. */
   get sizeBytes(): number {
     return this.#sizeBytes;

@@ -16,6 +16,7 @@ import type {
   StateSnapshot,
   StoreIdentity,
   StoreOptions,
+  TrackedReads,
   Trial,
   VersionDeclarations,
 } from 'zlayer-consensus/ports';
@@ -42,6 +43,7 @@ import { restoreState } from '../snapshots/state-snapshot.ts';
 import { Activation, executeCommand } from './execute-command.ts';
 import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from './options.ts';
 import { StateStore } from './state-store.ts';
+import { ReadRecorder, RecentChanges } from './tracked-reads.ts';
 import { TrialChanges } from './trial-changes.ts';
 import { fillsGroup } from './write-policy.ts';
 
@@ -117,6 +119,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   /** The fatal error of an apply, or of installing a restored state. Nothing can be applied while it is set. */
   #failure: ConsensusError | null = null;
   #isApplying = false;
+  /** Set during `trackReads`. */
+  #recorder: ReadRecorder | null = null;
   /** True while a restored state replaces the current one. Applies are paused, because their changes would be lost. */
   #isReplacing = false;
   #waiting: WaitingApply<Request, Response> | null = null;
@@ -187,13 +191,27 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     if (this.#isApplying) {
       throw new TypeError('cannot read inside an apply: use the transaction that apply receives');
     }
-    const result = runRead(store.rows, read);
+    const result = runRead(this.#recorder ?? store.rows, read);
     if (types.isPromise(result)) {
       // The promise rejects if the query uses the transaction later. That must not end the process.
       result.catch(() => undefined);
       throw new TypeError('the read function returned a promise: it must be synchronous');
     }
     return result;
+  }
+
+  /** Calls `run`, and returns what its calls of `read` depend on. */
+  trackReads(run: () => void): TrackedReads {
+    const { store } = this.#checkOpen('trackReads');
+    const recorder = new ReadRecorder(store.rows);
+    this.#recorder = recorder;
+    try {
+      run();
+    } finally {
+      this.#recorder = null;
+    }
+    store.recentChanges ??= new RecentChanges();
+    return recorder.end(store.recentChanges, () => this.#opened?.store === store);
   }
 
   /**

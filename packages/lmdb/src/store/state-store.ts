@@ -15,6 +15,7 @@ import { CLUSTER_VERSION_RECORD, versionIn } from '../rows/stored-versions.ts';
 import { firstRows, StateView } from '../snapshots/state-snapshot.ts';
 import { BufferedRows } from './buffered-rows.ts';
 import type { ChangeWindow } from './change-window.ts';
+import type { RecentChanges } from './tracked-reads.ts';
 import { WritePolicy } from './write-policy.ts';
 
 const CHECKSUM_METHOD = 'zlayer-lmdb-sum/1';
@@ -60,6 +61,8 @@ export class StateStore {
    * True while changes are kept in memory instead of being written, except by `flush`. See `StateMachine.holdWrites`.
    */
   isHeld = false;
+  /** `null` until a watch needs them. */
+  recentChanges: RecentChanges | null = null;
   /** Set it to start the next write without waiting for a full window. That write clears it. */
   isWriteDue = false;
   readonly #onCommit: (durationMs: number) => void;
@@ -131,6 +134,7 @@ export class StateStore {
       this.#failure = new StorageError('changes could not be buffered in memory', error);
       throw this.#failure;
     }
+    this.recentChanges?.add(changes.keys);
     this.#applied = applied;
     this.#applyMs += systemClock.nowMs() - startedMs;
     this.#writeIfFull();

@@ -9,6 +9,7 @@
 import { allRowsOf, type EncodedRows } from '../rows/encoded-rows.ts';
 import { keyBytes, type StateKey, tablePrefix } from '../rows/state-key.ts';
 import { type Catalogue, READY } from './catalogue.ts';
+import type { FieldDefault } from './defaults.ts';
 import { addEntry } from './entries.ts';
 import { type Index, type IndexIdentity, identityOf, indexOf, labelOf } from './keys.ts';
 import type { Schema } from './schema.ts';
@@ -20,13 +21,14 @@ const OLD_ACTIVATION_ROWS_MAX = 250_000;
 /** The number of refused rows that an error names. */
 const NAMED_ROWS_MAX = 5;
 
-/** What one version does to the indexes. */
+/** What one version does to the indexes, and the defaults that it adds. */
 export interface IndexChanges<Of = Index> {
   readonly added: readonly Of[];
   readonly ended: readonly Of[];
+  readonly defaults: readonly FieldDefault[];
 }
 
-export const NO_CHANGES: IndexChanges = Object.freeze({ added: [], ended: [] });
+export const NO_CHANGES: IndexChanges = Object.freeze({ added: [], ended: [], defaults: [] });
 
 /** Returns the changes that this release declares for a version. */
 export function changesAt(schema: Schema, version: number): IndexChanges {
@@ -34,18 +36,19 @@ export function changesAt(schema: Schema, version: number): IndexChanges {
   return {
     added: indexes.filter(({ sinceVersion }) => sinceVersion === version),
     ended: indexes.filter(({ untilVersion }) => untilVersion === version),
+    defaults: schema.defaults.filter(({ sinceVersion }) => sinceVersion === version),
   };
 }
 
-export function encodeChanges({ added, ended }: IndexChanges): string {
-  return JSON.stringify({ added: added.map(identityOf), ended: ended.map(identityOf) });
+export function encodeChanges({ added, ended, defaults }: IndexChanges): string {
+  return JSON.stringify({ added: added.map(identityOf), ended: ended.map(identityOf), defaults });
 }
 
 /** The schema only supplies the names of the indexes, for messages. */
 export function decodeChanges(schema: Schema, text: string): IndexChanges {
-  const { added, ended }: IndexChanges<IndexIdentity> = JSON.parse(text);
+  const { added, ended, defaults }: IndexChanges<IndexIdentity> = JSON.parse(text);
   const named = (identity: IndexIdentity): Index => schema.indexes.get(indexOf(identity).id) ?? indexOf(identity);
-  return { added: added.map(named), ended: ended.map(named) };
+  return { added: added.map(named), ended: ended.map(named), defaults };
 }
 
 /** True if an index can become ready: steps have filled it, or it needs none. */

@@ -2,7 +2,8 @@
 
 import { checkOptions, describeValue, POSITIVE } from 'zlayer-consensus/toolkit';
 import { tablePrefix } from '../rows/state-key.ts';
-import { type Index, indexOf, labelOf, type Order } from './keys.ts';
+import { type DeclaredDefault, declareDefault, type FieldDefault, sortedDefaults } from './defaults.ts';
+import { type Index, type IndexIdentity, indexOf, labelOf, type Order } from './keys.ts';
 import type { Declarations, IndexVersions, KeyFields, TableDeclaration } from './types.ts';
 
 export interface DeclaredIndex extends Index {
@@ -12,13 +13,21 @@ export interface DeclaredIndex extends Index {
 
 export interface DeclaredTable extends Order {
   readonly indexes: readonly DeclaredIndex[];
+  readonly defaults: readonly DeclaredDefault[];
 }
 
 /** An index of a table that has no name yet. */
 type UnnamedIndex = Pick<DeclaredIndex, 'kind' | 'name' | 'fields' | 'sinceVersion' | 'untilVersion'>;
 
+/** What the calls on `table()` have declared. */
+interface Given {
+  readonly fields: readonly string[];
+  readonly indexes: readonly UnnamedIndex[];
+  readonly defaults: readonly DeclaredDefault[];
+}
+
 const TABLE_NAME = /^[^$/,][^/,]*$/;
-const declared = new WeakMap<object, { readonly fields: string[]; readonly indexes: readonly UnnamedIndex[] }>();
+const declared = new WeakMap<object, Given>();
 
 /**
  * Begins the declaration of a table for `tableBuilder`. `key` names the fields of the primary key, which must be strings
@@ -34,10 +43,11 @@ export function table<Row extends object>(): {
   key<const Key extends KeyFields<Row>>(...fields: Key): TableDeclaration<Row, Key, unknown>;
 } {
   // Safe: the type parameters exist only for the callers.
-  return { key: (...fields) => declare(checkedFields(fields), []) as never };
+  return { key: (...fields) => declare({ fields: checkedFields(fields), indexes: [], defaults: [] }) as never };
 }
 
-function declare(fields: string[], indexes: readonly UnnamedIndex[]): object {
+function declare(given: Given): object {
+  const { fields, indexes, defaults } = given;
   const adding =
     (kind: Index['kind']) =>
     (name: string, indexed: string[], versions: IndexVersions = {}): object => {
@@ -49,10 +59,15 @@ function declare(fields: string[], indexes: readonly UnnamedIndex[]): object {
       if (untilVersion <= sinceVersion) {
         throw new TypeError(`the untilVersion of the index '${name}' must be above its sinceVersion`);
       }
-      return declare(fields, [...indexes, { kind, name, fields: checkedFields(indexed), sinceVersion, untilVersion }]);
+      const index = { kind, name, fields: checkedFields(indexed), sinceVersion, untilVersion };
+      return declare({ ...given, indexes: [...indexes, index] });
     };
-  const declaration = { index: adding('index'), unique: adding('unique') };
-  declared.set(declaration, { fields, indexes });
+  const field = (name: unknown, options: Parameters<typeof declareDefault>[1]): object => {
+    const added = declareDefault(name, options, [...fields, ...defaults.map((each) => each.field)]);
+    return declare({ ...given, defaults: [...defaults, added] });
+  };
+  const declaration = { index: adding('index'), unique: adding('unique'), field };
+  declared.set(declaration, given);
   return declaration;
 }
 
@@ -68,6 +83,8 @@ export class Schema {
   readonly tables: ReadonlyMap<string, DeclaredTable>;
   /** The indexes of all versions by ID, in the order of their IDs. */
   readonly indexes: ReadonlyMap<string, DeclaredIndex>;
+  /** The defaults of all versions, sorted. */
+  readonly defaults: readonly FieldDefault[];
   /** The tables that `$table` may open. */
   readonly undeclared: ReadonlySet<string>;
 
@@ -84,6 +101,7 @@ export class Schema {
       indexes.set(index.id, index);
     }
     this.indexes = indexes;
+    this.defaults = sortedDefaults(all.flatMap(({ table, defaults }) => defaults.map(({ field, value, sinceVersion }) => ({ table, field, value, sinceVersion }))));
     this.undeclared = new Set(undeclared);
   }
 
@@ -91,9 +109,14 @@ export class Schema {
     return [...this.indexes.values()].filter((index) => index.sinceVersion <= version && version < index.untilVersion);
   }
 
-  /** The request versions that add or remove an index, in ascending order. */
+  defaultsAt(version: number): FieldDefault[] {
+    return this.defaults.filter(({ sinceVersion }) => sinceVersion <= version);
+  }
+
+  /** The request versions that add a default, or add or remove an index, in ascending order. */
   versions(): number[] {
     const all = [...this.indexes.values()].flatMap((index) => [index.sinceVersion, index.untilVersion]);
+    all.push(...this.defaults.map(({ sinceVersion }) => sinceVersion));
     return [...new Set(all)].filter((version) => version > 1 && Number.isFinite(version)).sort((a, b) => a - b);
   }
 }
@@ -112,8 +135,22 @@ function tableOf(name: string, declaration: object): DeclaredTable {
     throw new TypeError(`'${name}' is not a valid table name: it must not begin with $, or contain / or a comma`);
   }
   const indexes = given.indexes.map((index) => ({
-    ...indexOf({ ...index, table: name }, index.name),
+    ...indexOf({ ...index, table: name, ...defaultsIn(index, given.defaults) }, index.name),
     untilVersion: index.untilVersion,
   }));
-  return { kind: 'key', table: name, name: null, fields: given.fields, prefix: tablePrefix(name), indexes };
+  const { fields, defaults } = given;
+  return { kind: 'key', table: name, name: null, fields, prefix: tablePrefix(name), indexes, defaults };
+}
+
+/** @throws TypeError if a default would change the values of rows that the index already has */
+function defaultsIn(index: UnnamedIndex, all: readonly DeclaredDefault[]): Pick<IndexIdentity, 'defaults'> {
+  const defaults = index.fields.map((name) => {
+    const found = all.find(({ field, value, sinceVersion }) => field === name && value !== null && sinceVersion < index.untilVersion);
+    if (found !== undefined && found.sinceVersion > index.sinceVersion) {
+      const advice = `give it that untilVersion, and add another index with sinceVersion ${found.sinceVersion}`;
+      throw new TypeError(`the index '${index.name}' is older than the default of '${name}' in version ${found.sinceVersion}: ${advice}`);
+    }
+    return found?.value ?? null;
+  });
+  return defaults.every((value) => value === null) ? {} : { defaults };
 }

@@ -28,7 +28,7 @@ test('any text has a key, which decodes to it, and sorts by code point', () => {
     assert.deepEqual(keyOf('', keyBytes([a, b])), [a, b]);
     assert.equal(keyBytes(a) < keyBytes(b), points(a) < points(b));
   });
-  fc.assert(property, { seed: 1, numRuns: 2000 });
+  return fc.assert(property, { numRuns: 2000 });
 });
 
 test('half an emoji can be a key, an indexed value, a bound and a cursor, but not in an old entry', async (t) => {
@@ -127,4 +127,23 @@ test('the check of old copies reads each member of a nested row a few times', as
     db.t.update({ id: 1 }, () => undefined);
   });
   assert.ok(readCount <= 300, String(readCount));
+});
+
+test('startsWith selects the texts that begin so, within the prefix and the bounds', async (t) => {
+  const names = table<{ tenant: number; name: string | number }>().key('tenant', 'name').index('name', ['name']);
+  const { replica, inCommand, inQuery } = await openInline(t, { names });
+  const all = [1, '', 'a', 'a\0', 'a\0b', 'ab', 'aé', 'a😀', 'b'];
+  await inCommand((db) => [1, 2].flatMap((tenant) => all.map((name) => db.names.insert({ tenant, name }))));
+  inQuery((db) => {
+    const found = (selection: object) => Array.from(db.names.range({ prefix: { tenant: 1 }, ...selection }), ({ name }) => name);
+    for (const startsWith of ['', 'a', 'a\0', 'aé', 'c', 'a'.repeat(3000)]) {
+      const expected = all.filter((name) => typeof name === 'string' && name.startsWith(startsWith));
+      assert.deepEqual([found({ startsWith }), found({ startsWith, reverse: true })], [expected, expected.toReversed()]);
+      assert.equal(db.names.by.name.count({ startsWith }), 2 * expected.length);
+    }
+    assert.deepEqual(found({ startsWith: 'a', from: 'ab', to: 'a😀' }), ['ab', 'aé']);
+    assert.throws(() => found({ startsWith: 1 }), /startsWith is the beginning of its text/);
+  });
+  replica.clusterVersion = 7;
+  await assert.rejects(inCommand((db) => db.names.by.name.count({ startsWith: 'a' })), TypeError);
 });

@@ -66,6 +66,7 @@ export type {
   StateMachine,
   StateRecord,
   StateSnapshot,
+  TrackedReads,
   Trial,
   VersionDeclarations,
 } from './state-machine.ts';
