@@ -134,6 +134,25 @@ describe('an id', () => {
     assert.equal(database.all(ALL).length, writes.length);
   });
 
+  test('of another process is accepted for a function with another source', async (t) => {
+    const database = await openAlone(t);
+    assert.equal(await database.transaction(() => 7, { id: 'paid' }), 7);
+    await database.run(sql`UPDATE zlayer_done SET caller = unhex(hex(zeroblob(8)) || hex(substr(caller, 9)))`);
+    assert.equal(await database.transaction(() => 8, { id: 'paid' }), 7);
+    assert.equal(await database.transactionAsync(async () => 8, { id: 'paid' }), 7);
+  });
+
+  test('of a function is not compared with a hash of release 0.11.0, and leaves none for it', async (t) => {
+    const database = await openAlone(t);
+    await database.exec(`CREATE TABLE zlayer_done (number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE,
+      result BLOB NOT NULL, sql_hash BLOB, values_hash BLOB, time_s INTEGER, function_hash BLOB)`);
+    await database.run(sql`INSERT INTO zlayer_done (id, result, function_hash)
+      VALUES ('old', ${msgpackCodec().encodeResponse(7)}, randomblob(8))`);
+    assert.equal(await database.transaction(() => 8, { id: 'old' }), 7);
+    await database.transaction(() => 8, { id: 'new' });
+    assert.deepEqual(await database.read(sql`SELECT id FROM zlayer_done WHERE function_hash IS NULL`), [{ id: 'new' }]);
+  });
+
   test('of a function is valid both from and for release 0.10.0', async (t) => {
     const database = await openAlone(t);
     // That release stores the hash of an empty text for both the SQL and the values of every function.
