@@ -14,8 +14,8 @@ import { CASCADING_ACTIONS, type ParentKey, type Reference, ReferencedKeys } fro
 import { foldName, quoteName } from './sql.ts';
 
 /**
- * What a script has said with PRAGMA foreign_keys. After `on`, every missed cascade is refused. After `off`, removed
- * keys are not recorded, because SQLite would not cascade either.
+ * What a script has said with PRAGMA foreign_keys. After `on`, a REPLACE that would have cascaded is refused too. After
+ * `off`, removed keys are not recorded, because SQLite would not cascade either.
  */
 export type KeyPragma = 'on' | 'off' | 'unset';
 
@@ -57,13 +57,13 @@ export class KeyGuard {
 
   /**
    * Call before each statement runs. A refused statement fails with SQLITE_CONSTRAINT_TRIGGER.
-   * @throws TypeError if the statement must not run, because rows have lost their parent or REPLACE would not cascade
+   * @throws TypeError if the statement must not run, because REPLACE would not cascade
    */
   readonly before = ({ statement, written }: CheckedStatement): void => {
     const text = statement.sourceSQL;
     if (CHANGES_SCHEMA.test(text)) {
       this.#dropTriggers();
-      this.#checkRename(text);
+      this.#forgetBeforeRename(text);
       this.#keys.forget();
       return;
     }
@@ -89,7 +89,7 @@ export class KeyGuard {
   #watch(key: ParentKey, text: string): void {
     const create = (): KeyLog => new KeyLog(this.#connection, `${PREFIX}${this.#logs.size}`, key);
     const log = this.#logs.getOrInsertComputed(key.id, create);
-    log.addTriggers(key.references, this.#guardedOf(key), this.#pragma);
+    log.addTriggers(this.#guardedOf(key), this.#pragma);
     // With this pragma, REPLACE fires the triggers of DELETE.
     const isRecursive = this.#connection.prepareOwn('PRAGMA recursive_triggers').get()?.['recursive_triggers'];
     if (isRecursive && this.#keys.mayReplace(text)) {
@@ -129,18 +129,19 @@ export class KeyGuard {
     }
   }
 
-  /** A rename can bring a key back without any trigger seeing it, as when a rebuilt table replaces the old one. */
-  #checkRename(text: string): void {
+  /**
+   * A rename can bring a key back without any trigger seeing it, as when a rebuilt table replaces the old one. A later
+   * REPLACE of that row would look like a reuse, so the removed keys are forgotten unless rows still reference them.
+   */
+  #forgetBeforeRename(text: string): void {
     const namesParent = ({ key }: KeyLog): boolean =>
       new RegExp(`(?<!\\w)${RegExp.escape(key.parent)}(?!\\w)`).test(foldName(text));
     for (const log of RENAMES.test(text) ? this.#logs.values().filter(namesParent) : []) {
       const key = this.#keys.of(log.key.parent).find(({ id }) => id === log.key.id);
-      const orphans = key && this.#guardedOf(key).find((reference) => log.hasOrphans(reference));
-      if (orphans !== undefined) {
-        throw new TypeError(anotherParent(log.key.parent, orphans.table));
+      const hasOrphans = key !== undefined && this.#guardedOf(key).some((reference) => log.hasOrphans(reference));
+      if (!hasOrphans) {
+        log.drop();
       }
-      // No row has lost its parent, so the removed keys may return.
-      log.drop();
     }
   }
 }
@@ -164,7 +165,7 @@ class KeyLog {
     this.#own = key.columns.map((_, index) => `key_${index}`);
   }
 
-  addTriggers(references: readonly Reference[], guarded: readonly Reference[], pragma: KeyPragma): void {
+  addTriggers(guarded: readonly Reference[], pragma: KeyPragma): void {
     const name = this.#name;
     if (this.#exists(`${name}_deleted`)) {
       return;
@@ -178,21 +179,14 @@ class KeyLog {
     const checks = guarded.map((reference) => {
       const message = (pragma === 'on' ? missedCascade : anotherParent)(this.key.parent, reference.table);
       return `${raise(message)} WHERE CASE WHEN EXISTS (SELECT 1 FROM ${name} WHERE ${isNew})
-        THEN ${this.#isReferenced('NEW', reference)} END;`;
+        THEN ${this.#isReferenced(reference)} END;`;
     });
     const onAdded = `${checks.join('')} DELETE FROM ${name} WHERE ${isNew};`;
     const onRemoved = `INSERT INTO ${name} SELECT ${this.#valuesOf('OLD')} WHERE ${Number(pragma !== 'off')};`;
     const isChanged = `(${this.#valuesOf('OLD')}) IS NOT (${this.#valuesOf('NEW')})`;
-    const refuseCascades = (action: 'onDelete' | 'onUpdate'): string =>
-      references
-        .filter((reference) => pragma === 'on' && CASCADING_ACTIONS.has(reference[action]))
-        .map((each) => `${raise(missedCascade(this.key.parent, each.table))} WHERE ${this.#isReferenced('OLD', each)};`)
-        .join('');
     this.#addTrigger('inserted', 'AFTER INSERT', '1', onAdded);
     this.#addTrigger('updated', 'AFTER UPDATE', isChanged, onAdded + onRemoved);
     this.#addTrigger('deleted', 'AFTER DELETE', '1', onRemoved);
-    this.#addTrigger('updating', 'BEFORE UPDATE', isChanged, refuseCascades('onUpdate'));
-    this.#addTrigger('deleting', 'BEFORE DELETE', '1', refuseCascades('onDelete'));
   }
 
   /** Lasts until the next call of `addTriggers`. */
@@ -218,15 +212,12 @@ class KeyLog {
     this.#dropAll('table');
   }
 
-  /** The condition that another row references a row of the parent. The join compares as a foreign key does. */
-  #isReferenced(row: 'OLD' | 'NEW', { table, columns }: Reference): string {
+  /** The condition that a row references the new row of the parent. The join compares as a foreign key does. */
+  #isReferenced({ table, columns }: Reference): string {
     const joins = this.#columns.map(
       (column, index) =>
-        `parent.${column} = ${row}.${column} AND parent.${column} = child.${quoteName(columns[index])}`,
+        `parent.${column} = NEW.${column} AND parent.${column} = child.${quoteName(columns[index])}`,
     );
-    if (foldName(table) === this.key.parent) {
-      joins.push(`(${this.#valuesOf('child')}) IS NOT (${this.#valuesOf('parent')})`);
-    }
     return `EXISTS (SELECT 1 FROM ${this.#parent} AS parent, main.${quoteName(table)} AS child
       WHERE ${joins.join(' AND ')})`;
   }
@@ -236,10 +227,8 @@ class KeyLog {
   }
 
   #addTrigger(suffix: string, event: string, condition: string, body: string): void {
-    if (body !== '') {
-      this.#exec(`CREATE TEMP TRIGGER IF NOT EXISTS ${this.#name}_${suffix} ${event} ON ${this.#parent}
-        WHEN ${condition} BEGIN ${body} END`);
-    }
+    this.#exec(`CREATE TEMP TRIGGER IF NOT EXISTS ${this.#name}_${suffix} ${event} ON ${this.#parent}
+      WHEN ${condition} BEGIN ${body} END`);
   }
 
   #dropAll(type: 'table' | 'trigger'): void {

@@ -65,7 +65,8 @@ test('a key cannot come back while rows still reference it', () => {
     `${DELETE} PRAGMA foreign_keys = OFF; ${INSERT}`,
     `PRAGMA foreign_keys = OFF; PRAGMA foreign_keys = ON; PRAGMA defer_foreign_keys = ON; ${DELETE} ${INSERT}`,
     `SAVEPOINT a; ${DELETE} ROLLBACK TO a; ${DELETE} ${INSERT}`,
-    DELETE + REBUILD.replace('DROP', `${INSERT.replace('account', 'new_account')} DROP`),
+    `${DELETE} ALTER TABLE account RENAME name TO title; ${INSERT.replace('name', 'title')}`,
+    DELETE + REBUILD + INSERT,
   ]) {
     const refusal = script.includes('foreign_keys = ON') ? MISSED_CASCADE : ANOTHER_PARENT;
     assert.throws(() => migrate(CASCADING, script), refusal, script);
@@ -139,8 +140,6 @@ test('one statement can refill or renumber a table that references itself, in an
     assertAsInSqlite(tree(action), 'DELETE FROM account; INSERT INTO account VALUES (1, 2), (2, NULL), (3, 3)');
     assertAsInSqlite(tree(action), 'UPDATE account SET id = id - 1, parent = parent - 1');
   }
-  const cascade = 'PRAGMA foreign_keys = ON; DELETE FROM account WHERE id = 1';
-  assert.throws(() => migrate(tree('ON DELETE CASCADE'), cascade), /would not cascade to account/);
 });
 
 test('a key that has returned through a rebuild no longer counts as removed', () => {
@@ -172,14 +171,21 @@ test('an orphan from before the migration, or a key that SQLite cannot check, re
   assert.deepEqual(migrate(CASCADING + odd, script), migrate(CASCADING + odd, `PRAGMA foreign_keys = OFF; ${script}`));
 });
 
-test('after PRAGMA foreign_keys = ON, DELETE and UPDATE are refused only if they would have cascaded', () => {
-  const on = 'PRAGMA foreign_keys = ON;';
-  for (const script of [DELETE, 'UPDATE account SET id = 9 WHERE id = 3']) {
-    assert.throws(() => migrate(CASCADING, on + script), MISSED_CASCADE, script);
+test('the parent can be renamed or rebuilt before the orphans are deleted', () => {
+  const rebuild = `PRAGMA foreign_keys = OFF; ${REBUILD} PRAGMA foreign_keys = ON;`;
+  for (const change of ['ALTER TABLE account RENAME name TO title;', rebuild]) {
+    assertAsInSqlite(CASCADING, DELETE + change + CLEAN_UP);
   }
+  assertAsInSqlite(CASCADING, `${DELETE} ALTER TABLE account RENAME TO owner; ${CLEAN_UP.replace('M account', 'M owner')}`);
+});
+
+test('after PRAGMA foreign_keys = ON, a script may do itself what SQLite would have cascaded', () => {
+  const on = 'PRAGMA foreign_keys = ON;';
   for (const script of [
     "UPDATE account SET status = 'open', name = upper(name), id = id",
     `DELETE FROM api_key WHERE account = 3; ${DELETE} ${INSERT}`,
+    DELETE + CLEAN_UP,
+    'UPDATE account SET id = 9 WHERE id = 3; UPDATE api_key SET account = 9 WHERE account = 3',
   ]) {
     assertAsInSqlite(CASCADING, on + script);
   }
