@@ -12,7 +12,7 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 const codes = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
 
-test('steps down and notifies a copy that responds at its address, and leads again once the copy is gone', async () => {
+test('steps down and notifies a copy that responds at its address, and leads again only once it responds there itself', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
   const { env, group } = node.runtime;
   const probed: string[] = [];
@@ -29,6 +29,9 @@ test('steps down and notifies a copy that responds at its address, and leads aga
   network.onHandshake = async (addr) => {
     throw new UnreachableError(addr, 'it was stopped');
   };
+  await time.advance(30 * env.config.electionTimeoutMaxMs);
+  assert.deepEqual([group.status.role, codes(node).includes('COPIED_STORE')], ['follower', true]);
+  network.onHandshake = async () => network.inbound.identity();
   await time.until(() => group.status.role === 'leader');
   assert.deepEqual(codes(node), []);
 });
@@ -86,4 +89,15 @@ test('a known copy does not announce its own address to the members', async () =
   await time.until(() => codes(node).includes('COPIED_STORE'));
   await time.advance(10 * node.runtime.env.config.electionTimeoutMaxMs);
   assert.deepEqual([calls.includes('n2:1'), calls.includes('call back')], [true, false]);
+});
+
+test('a known copy refuses the other members, so that it gives no vote', async () => {
+  const { node, time, network } = await new ScriptedPeers().lead();
+  const { instanceId, clusterId } = network.inbound.identity();
+  const versions = { protocolMin: PROTOCOL_MIN, protocolMax: PROTOCOL_MAX };
+  const envelope = { ...versions, clusterId, from: 2, fromInstanceId: 'store-2', to: 1, toInstanceId: instanceId };
+  network.inbound.admit(envelope);
+  network.onHandshake = async () => ({ ...network.inbound.identity(), startId: 'another' });
+  await time.until(() => codes(node).includes('COPIED_STORE'));
+  assert.throws(() => network.inbound.admit(envelope), /COPIED_STORE/);
 });

@@ -1,6 +1,7 @@
 /** Starts nodes on a data directory and on a copy of it, with real sockets and disks. */
 
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { cp } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
@@ -12,6 +13,7 @@ import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts
 import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
+import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { listen } from '../adapters/network/http/http-fixture.ts';
 
 type CounterNode = ConsensusNode<'add', number>;
@@ -81,4 +83,33 @@ test('two processes with copies of one store detect each other, and the copy nei
   await original.raft.shutdown();
   await assert.rejects(first.propose('add', { timeoutMs: 500 }));
   assert.equal(await copy.read((state) => Object(state).count, { consistency: 'stale' }), 1);
+});
+
+test('a copy stays one across restarts, until its address leads to it or it is recovered', async (t) => {
+  const place = temporaryDirectory();
+  const [own, copied, recovered] = [join(place, 'own'), join(place, 'copied'), join(place, 'recovered')];
+  const first = await start(t, 1, own);
+  await first.bootstrap();
+  await first.propose('add');
+  await first.raft.shutdown();
+  await cp(own, copied, { recursive: true });
+  const port = Number(first.address.split(':')[1]);
+  const original = await start(t, 1, own, { port });
+  const copy = await start(t, 1, copied);
+  await knowsOfCopy(original, 'COPY_RUNNING');
+  await Promise.all([copy.raft.shutdown(), original.raft.shutdown()]);
+
+  const restarted = await start(t, 1, copied);
+  assert.match(await knowsOfCopy(restarted, 'COPIED_STORE'), /really moved.*copied\.json/);
+  await assert.rejects(restarted.propose('add', { timeoutMs: 200 }));
+  await restarted.raft.shutdown();
+
+  await cp(copied, recovered, { recursive: true });
+  await recoverQuorum({ directory: recovered, nodeId: 1, address: '127.0.0.1:1' });
+  assert.equal(existsSync(join(recovered, 'copied.json')), false);
+
+  const repaired = await start(t, 1, copied, { port });
+  await until(() => repaired.health().ready);
+  assert.equal(await repaired.propose('add'), 2);
+  assert.equal(existsSync(join(copied, 'copied.json')), false);
 });
