@@ -1,6 +1,5 @@
 /** The clients that the benchmark compares. */
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
-import { KeysClient } from 'zlayer-coordination';
 import { encodeMessage } from '../../../packages/etcd/src/wire/schema.ts';
 
 /** The call's number selects the key. Reads are linearizable. */
@@ -47,24 +46,6 @@ export function grpcCaller(addresses: readonly string[], putValue: Buffer = VALU
     swap: method('Txn', swapOf),
     kubernetesSwap: method('Txn', (key) => ({ ...swapOf(key), failure: [{ requestRange: { key } }] })),
     close: () => sessions.map((session) => session.destroy()),
-  };
-}
-
-/** Uses `KeysClient`, which members serve at their peer addresses. */
-export function keysCaller(endpoints: readonly string[]): Caller {
-  const keys = new KeysClient({ endpoints, clusterName: 'etcd-cluster' });
-  const swapOf = (key: string) =>
-    ({
-      compare: [{ key, field: 'modRevision', is: '>', operand: 0 }],
-      success: [{ type: 'put', key, value: VALUE }],
-    }) as const;
-  return {
-    put: (number) => keys.put(keyOf(number), VALUE),
-    get: (number) => keys.get(keyOf(number)),
-    swap: (number) => keys.txn({ ...swapOf(keyOf(number)), failure: [] }),
-    kubernetesSwap: (number) =>
-      keys.txn({ ...swapOf(keyOf(number)), failure: [{ type: 'range', key: keyOf(number) }] }),
-    close: () => keys.close(),
   };
 }
 

@@ -4,14 +4,14 @@ import { makeScratch } from '../support/disk.ts';
 import type { Figure } from '../support/figure.ts';
 import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 import { chosenCases, chosenLevels, compareLoads, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
-import { grpcCaller, KEYS, keysCaller } from './etcd-callers.ts';
+import { grpcCaller, KEYS } from './etcd-callers.ts';
 
 /** V8 optimizes per-batch code only after many batches, so the warm-up uses small ones. */
 const WARM_UP = { inFlight: 4, length: { durationMs: 20_000 } };
 
 export const etcd: Scenario = {
   name: 'etcd',
-  title: 'zlayer-etcd and the installed etcd, over gRPC and through KeysClient; CPU time of their three members',
+  title: 'zlayer-etcd and the installed etcd, over gRPC; CPU time of their three members',
   measure,
 };
 
@@ -26,7 +26,6 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const contenders = [
     { name: 'zlayer-etcd', cluster: own, caller: grpcCaller(own.addresses) },
     { name: `etcd ${etcdserver}`, cluster: real, caller: grpcCaller(real.addresses) },
-    { name: 'KeysClient', cluster: own, caller: keysCaller(own.peers) },
   ];
   cleanup.defer(async () => void (await Promise.all(contenders.map(({ caller }) => caller.close()))));
   let calls = 0;
