@@ -35,6 +35,11 @@ export interface OperationsOptions extends AccessOptions {
    * is read-only, and changes need the command line.
    */
   readonly allowActions?: boolean | undefined;
+  /**
+   * Whether a caller on loopback needs no credential, if neither `authToken` nor `credentials` is set. Default false,
+   * because a proxy on this machine makes every caller appear local. The probes never need a credential.
+   */
+  readonly allowUnauthenticatedLoopback?: boolean | undefined;
 }
 
 const OPTIONS: OptionRules<OperationsOptions> = {
@@ -42,6 +47,7 @@ const OPTIONS: OptionRules<OperationsOptions> = {
   probes: BOOLEAN,
   metricsOnly: BOOLEAN,
   allowActions: BOOLEAN,
+  allowUnauthenticatedLoopback: BOOLEAN,
   ...ACCESS_OPTIONS,
 };
 
@@ -78,7 +84,8 @@ export const PROBES: readonly string[] = ['/livez', '/readyz'];
  *
  * A package that runs on the node may add further endpoints below the prefix.
  *
- * The probes need no credential. Their response includes the reasons only for callers with the role `monitor`.
+ * The probes need no credential. Their response includes the reasons only for callers with the role `monitor`. All
+ * other endpoints refuse a caller without a credential even on loopback, unless `allowUnauthenticatedLoopback` is set.
  *
  * ```ts
  * const operations = operationsService(node, { authToken });
@@ -94,7 +101,8 @@ export function operationsService(target: OperationsTarget, options: OperationsO
     const env = nodeOf()?.raft.runtime.env;
     return env === undefined ? null : { clusterName: env.config.clusterName, logger: env.logger };
   });
-  const config = { ...access, allowActions };
+  const { allowUnauthenticatedLoopback = false } = options;
+  const config = { ...access, allowActions, allowUnauthenticatedLoopback, service: 'operationsService' as const };
   const proofs = proofCheckerFor(config);
   const counters = new WeakMap<object, ServiceCounters>();
   const nodeOf = nodeGetterOf(target);

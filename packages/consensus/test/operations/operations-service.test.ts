@@ -16,7 +16,7 @@ import { closeServer, listen } from '../adapters/network/http/http-fixture.ts';
 import { REAL_TIME, SILENT, startCluster } from '../support/cluster.ts';
 
 async function serve(t: TestContext, target: OperationsTarget, options?: OperationsOptions): Promise<string> {
-  const server = createServer(operationsService(target, options));
+  const server = createServer(operationsService(target, { allowUnauthenticatedLoopback: true, ...options }));
   t.after(() => closeServer(server));
   return `http://${await listen(server)}`;
 }
@@ -25,6 +25,16 @@ const statusOf = async (url: string, token?: string): Promise<number> =>
   (await fetch(url, token === undefined ? {} : { headers: { authorization: `Bearer ${token}` } })).status;
 
 describe('operationsService', () => {
+  test('without a credential, serves only the probes by default, even on loopback', async (t) => {
+    const cluster = await startCluster(t, { ids: [1], ports: REAL_TIME });
+    const warning = t.mock.method(process, 'emitWarning');
+    const url = await serve(t, cluster.node(1), { allowUnauthenticatedLoopback: undefined });
+    const paths = ['/livez', '/readyz', '/raft/metrics', '/raft/status', '/raft/watch'];
+    assert.deepEqual(await Promise.all(paths.map((path) => statusOf(url + path))), [200, 200, 401, 401, 401]);
+    assert.match(await (await fetch(`${url}/raft/status`)).text(), /operationsService .*allowUnauthenticatedLoopback/);
+    assert.equal(warning.mock.callCount(), 0);
+  });
+
   test('serves probes to any caller, and their reasons to callers with read access', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], ports: REAL_TIME });
     const options = {
