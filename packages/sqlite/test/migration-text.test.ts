@@ -77,6 +77,31 @@ test('nothing runs if a comment that ends with CR alone would hide SQL, unless t
   assert.equal(await open(old, { '2.sql': hidden, '3.sql': scriptOf(3) }), '3');
 });
 
+test('nothing runs below a described heading of a down section, unless the file has been applied', async () => {
+  const textWith = (comment: string): string => `${scriptOf(1)}\n${comment}\n${scriptOf(2)}`;
+  for (const heading of [
+    '-- Rollback: removes the refunds',
+    '-- Undo (by hand)',
+    '/* REVERT - drops it */',
+    '-- Downgrade script: drops it',
+    '-- The end of the migration\n-- rollback.',
+  ]) {
+    const text = textWith(heading);
+    for (const name of ['1.sql', '1/migration.sql']) {
+      const file = new MigratedFile();
+      assert.match(await open(file, { [name]: text }), /has the marker .* reword it/, heading);
+      assert.deepEqual(file.steps, []);
+    }
+    assert.equal(await open(new MigratedFile(), { 'migration_lock.toml': '', '1/migration.sql': text }), '1,2');
+    const old = new MigratedFile(`CREATE TABLE zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL);
+      INSERT INTO zlayer_migration VALUES ('1', '${text.replaceAll("'", "''")}')`);
+    assert.equal(await open(old, { '1.sql': text, '3.sql': scriptOf(3) }), '3');
+  }
+  for (const note of ['-- Rollback: none', '-- Undo: not needed', '-- undo the import', '-- It is rounded\n-- down.']) {
+    assert.equal(await open(new MigratedFile(), { '1.sql': textWith(note) }), '1,2', note);
+  }
+});
+
 test('a file may be empty, contain U+FFFD, or have another encoding in its comments', async () => {
   const files = {
     '1.sql': legacy(`-- für\n${scriptOf(1)} /* Genève's */`),
