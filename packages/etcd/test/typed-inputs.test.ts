@@ -53,9 +53,9 @@ test('a blank variable is unset, and an unknown one is reported unless Kubernete
   assert.deepEqual([options, withoutEffect], [{}, ['ETCD_DATADIR', 'etcd_name']]);
 });
 
-test('a variable with a byte order mark or in lower case is refused, and so is an unexpanded directory', () => {
+test('a variable with a byte order mark or in lower case is reported, and an unexpanded directory is refused', () => {
   for (const name of ['\ufeffETCD_DATA_DIR', 'etcd_name', '\ufeffETCD_CIPHER_SUITES']) {
-    assert.throws(() => readFlags([], { [name]: 'a' }), /is not spelled ETCD_/);
+    assert.match(JSON.stringify(readFlags([], { [name]: 'a' })), new RegExp(name.replace('\ufeff', 'ufeff')));
   }
   assert.throws(() => checkWhiteSpace({ dataDir: '$(DISK)/etcd' }), /dataDir.*not expanded/s);
 });

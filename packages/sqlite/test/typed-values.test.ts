@@ -126,14 +126,15 @@ test('serve reports unknown variables, but not those of a Kubernetes service, an
   }
 });
 
-test('serve refuses a variable with a byte order mark, and one that was not expanded', async (t) => {
-  for (const [name, value, reason] of [
-    ['\ufeffZLAYER_SQLITE_DIRECTORY', 'ledger', /is not spelled ZLAYER_SQLITE_DIRECTORY.*byte order mark/],
-    ['ZLAYER_SQLITE_BACKUP', 's3://bucket/$STAGE/ledger', /ZLAYER_SQLITE_BACKUP' is invalid.*not expanded/],
-  ] as const) {
-    setVariables(t, { [name]: value });
-    assert.match(await run('serve', '--sql-address', '0.0.0.0:1'), reason);
-  }
+test('serve refuses a variable that was not expanded', async (t) => {
+  setVariables(t, { ZLAYER_SQLITE_BACKUP: 's3://bucket/$STAGE/ledger' });
+  assert.match(await run('serve', '--sql-address', '0.0.0.0:1'), /ZLAYER_SQLITE_BACKUP' is invalid.*not expanded/);
+});
+
+test('serve refuses a file of --env-file that has lost a setting', async (t) => {
+  const directory = directoryWith({ '.env': '\ufeffexport ZLAYER_SQLITE_DIRECTORY=ledger\n' });
+  t.mock.property(process, 'execArgv', [`--env-file=${directory}/.env`]);
+  assert.match(await run('serve', '--sql-address', '0.0.0.0:1'), /\.env, because it has a byte order mark/);
 });
 
 test('an S3 store writes nothing under a prefix with a variable', async () => {

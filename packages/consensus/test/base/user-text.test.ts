@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeText, rejectMisspelledVariables, splitList, unknownVariables } from '../../src/base/user-text.ts';
+import { decodeText, splitList, unknownVariables } from '../../src/base/user-text.ts';
 
 test('UTF-8 is decoded as it is, without its byte order mark', () => {
   for (const text of ['', 'Zürich\r\n', ' a \uFFFD']) {
@@ -43,13 +43,4 @@ test('an unknown variable with the prefix is reported, unless Kubernetes defines
   const typed = { APP_ID: '1', APP_PORT: '80', app_id: '1', '\uFEFFAPP_ID': '1', APP_IDS: '', APPLE: '1' };
   const unknown = unknownVariables({ ...ofServices, ...typed }, 'APP_', ['APP_ID']);
   assert.deepEqual(unknown, ['APP_PORT', 'app_id', '\\ufeffAPP_ID', 'APP_IDS']);
-});
-
-test('a variable that is nearly a known one is refused, unless that one is set too', () => {
-  const isKnown = (name: string): boolean => name === 'APP_ID';
-  for (const name of ['\uFEFFAPP_ID', 'app_id', 'APP_ID ']) {
-    assert.throws(() => rejectMisspelledVariables({ [name]: '1' }, isKnown), /is not spelled APP_ID/);
-    rejectMisspelledVariables({ [name]: '1', APP_ID: '1', APP_IDS: '1' }, isKnown);
-  }
-  assert.throws(() => rejectMisspelledVariables({ '\uFEFFAPP_ID': '1' }, isKnown), /"\\ufeffAPP_ID".*byte order mark/);
 });
