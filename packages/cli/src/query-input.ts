@@ -1,5 +1,6 @@
 /** Parses the input of a query: JSON, with the tags that results have for the types that JSON lacks. */
 
+import { parseZonedTime } from 'zlayer-consensus/toolkit';
 import { UsageError } from './options.ts';
 
 /** For each tag, a function that returns the value, and throws if the content is invalid. */
@@ -55,11 +56,12 @@ function matching(content: unknown, pattern: RegExp, expected: string): string {
   return content;
 }
 
-/** Accepts only what results show. `Date` would read other texts in the local time zone, or turn February 30 into March. */
+/** Accepts a time with its zone, and all that results show, which includes years with six digits. */
 function dateOf(content: unknown): Date {
-  const date = new Date(String(content));
-  if (typeof content !== 'string' || date.toJSON() !== content) {
-    throw new TypeError('a time such as "2026-11-23T14:42:28.000Z"');
+  const text = typeof content === 'string' ? content : '';
+  const date = new Date(text).toJSON() === text ? new Date(text) : parseZonedTime(text);
+  if (date === null) {
+    throw new TypeError('a time with its zone, such as "2026-11-23T14:42:28Z" or "2026-11-23T15:42:28+01:00"');
   }
   return date;
 }

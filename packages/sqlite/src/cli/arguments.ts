@@ -3,10 +3,7 @@
  * around a value is ignored, except in a path, where it may belong to the name.
  */
 import { InvalidArgumentError } from 'commander';
-import { isError, nameProblem, pathProblem, splitList } from 'zlayer-consensus/toolkit';
-
-/** Matches an ISO 8601 time. The time zone is required, because an operator can easily assume the wrong local zone. */
-const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:Z|UTC|([+-]\d\d)(?::?(\d\d))?)$/i;
+import { isError, nameProblem, parseZonedTime, pathProblem, splitList } from 'zlayer-consensus/toolkit';
 
 /** Returns the trimmed text, if it matches `pattern`. */
 function expect(text: string, pattern: RegExp, expected: string): string {
@@ -90,15 +87,9 @@ export function parsePosition(text: string): number {
   return Number(expect(text, /^\d+$/, 'a non-negative integer'));
 }
 
-/** Cuts off what is below a millisecond, so that the result is never later than the given time. */
 export function parseTime(text: string): Date {
-  const [, day = '', minute, second = '00', fraction = '', zoneHours = '+00', zoneMinutes = '00'] =
-    TIME.exec(text.trim()) ?? [];
-  const time = new Date(`${day}T${minute}:${second}.${fraction.padEnd(3, '0').slice(0, 3)}${zoneHours}:${zoneMinutes}`);
-  const isWellFormed = day !== '' && !Number.isNaN(time.getTime());
-  // Also check that the day exists, because `Date` would turn February 30 into a day in March.
-  const isValid = isWellFormed && new Date(day).toISOString().startsWith(day);
-  if (!isValid) {
+  const time = parseZonedTime(text);
+  if (time === null) {
     throw new InvalidArgumentError('Expected a time with its zone, such as 2026-03-01T09:30:00Z.');
   }
   return time;
