@@ -106,18 +106,19 @@ export class ReplayCheck {
 
   /**
    * Handles a difference by calling `refuse`. If the operator has accepted this replay, or `acceptedReplays` is absent,
-   * the difference is only logged. `isRestore` is true if it was found while the snapshot was restored.
+   * the difference is only logged. `isRestore` is true if it was found while the snapshot was restored, and
+   * `isOverflow` if a command has overflowed the stack.
    */
   onDifference(
     at: LogId,
     description: string,
     refuse: (error: ReplayDiffersError) => void,
-    { isRestore = false }: { readonly isRestore?: boolean } = {},
+    cause: { readonly isRestore?: boolean; readonly isOverflow?: boolean } = {},
   ): void {
     const { nodeId, acceptedReplays, directory } = this.#deps;
     const override = this.#acceptanceToken();
     if (acceptedReplays !== undefined && !acceptedReplays.includes(override)) {
-      refuse(new ReplayDiffersError(nodeId, at, { description, override, isRestore, directory }));
+      refuse(new ReplayDiffersError(nodeId, at, { description, override, directory, ...cause }));
     } else {
       this.#accept(at, description);
     }
