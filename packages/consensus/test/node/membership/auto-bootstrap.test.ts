@@ -9,6 +9,7 @@ import {
   FatalError,
   IdentityError,
   TimeoutError,
+  UnauthenticatedError,
 } from '../../../src/base/errors.ts';
 import type { NodeId } from '../../../src/core/ids.ts';
 import { addressOf, type Cluster, type KvNode, type MemberParts, startCluster } from '../../support/cluster.ts';
@@ -137,6 +138,21 @@ describe('bootstrapIfNeeded', () => {
     const reason = new Error('enough');
     abort.abort(reason);
     assert.equal(await aborted, reason);
+  });
+
+  test("names a peer's refusal when it times out, although the deadline has cut the last probe short", async (t) => {
+    const cluster = await startCluster(t, { ids: [], spares: [1] });
+    const { network } = cluster.node(1).raft.runtime;
+    const handshake = t.mock.method(
+      network,
+      'handshake',
+      (_addr: string, { signal }: { signal?: AbortSignal }) =>
+        new Promise<never>((_resolve, reject) => signal?.addEventListener('abort', () => reject(signal.reason))),
+    );
+    handshake.mock.mockImplementationOnce(() => Promise.reject(new UnauthenticatedError('the token is wrong')));
+    const error = await errorOf(cluster.node(1).bootstrapIfNeeded({ peers: PEERS.slice(0, 2), timeoutMs: 200 }));
+    assert.ok(handshake.mock.callCount() > 1);
+    assert.match(String(error), /waits for: .*the token is wrong/);
   });
 
   test('rejects an invalid peer list', async (t) => {
