@@ -4,8 +4,9 @@ import { test } from 'node:test';
 import { StoppedError } from 'zlayer-consensus';
 import { sql, type Transaction } from '../../src/index.ts';
 import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
+import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
 import { flipBit } from '../support/damage.ts';
-import { insert, Shops, textsOf } from './support.ts';
+import { insert, MIGRATIONS, Shops, textsOf } from './support.ts';
 
 test("a tenant's transaction refuses every handle of that tenant, and none of another", async (t) => {
   const shops = await Shops.start(1);
@@ -20,6 +21,29 @@ test("a tenant's transaction refuses every handle of that tenant, and none of an
     }
   }
   assert.deepEqual(await first.transaction((transaction) => [textsOf(transaction), textsOf(other)]), [[], ['b']]);
+});
+
+test("a read of a tenant admits the statements of that tenant's other handles, and none of another", async (t) => {
+  const shops = await Shops.start(1, { kinds: { shop: sqliteKind({ migrations: MIGRATIONS }) } });
+  t.after(() => shops.close());
+  const [first, second, other] = [await shops.open(1, 'a'), await shops.open(1, 'a'), await shops.open(1, 'b')];
+  await insert(first, 'a');
+  const statement = second.prepare('SELECT text FROM item').pluck();
+  assert.deepEqual(await first.read(() => statement.all()), ['a']);
+  assert.throws(() => statement.all(), /a synchronous read/);
+  await assert.rejects(
+    other.read(() => statement.all()),
+    /a synchronous read/,
+  );
+});
+
+test("a write through a tenant's other handle fails with the async transaction that awaits it", async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  const [first, second] = [await shops.open(1, 'a'), await shops.open(1, 'a')];
+  const transfer = first.transactionAsync(() => insert(second, 'a'), { limitMs: 50 });
+  await assert.rejects(transfer, { code: 'TIMEOUT', message: /inside it through the database/ });
+  assert.deepEqual(await first.transaction(textsOf), []);
 });
 
 test('concurrent writes of a tenant each check their own deferred keys', async (t) => {
