@@ -83,9 +83,14 @@ export class ReplayCheck {
     const isComparable = expected !== null && own !== undefined && own.method === expected.method;
     if (isComparable && own.value !== expected.value) {
       const entries = `entries ${this.#from.index + 1} to ${expected.at.index}`;
+      const { lastOverflowIndex } = this.#deps.stateMachine;
+      const overflow =
+        lastOverflowIndex > this.#from.index
+          ? `. Entry ${lastOverflowIndex} has overflowed the stack; if its call has succeeded, raise Node.js's --stack-size`
+          : '';
       this.onDifference(
         expected.at,
-        `after ${entries}, the checksum of the state is ${own.value} instead of ${expected.value}`,
+        `after ${entries}, the checksum of the state is ${own.value} instead of ${expected.value}${overflow}`,
         refuse,
       );
     }
