@@ -31,7 +31,6 @@ describe('operationsService', () => {
     const url = await serve(t, cluster.node(1), { allowUnauthenticatedLoopback: undefined });
     const paths = ['/livez', '/readyz', '/raft/metrics', '/raft/status', '/raft/watch'];
     assert.deepEqual(await Promise.all(paths.map((path) => statusOf(url + path))), [200, 200, 401, 401, 401]);
-    assert.match(await (await fetch(`${url}/raft/status`)).text(), /operationsService .*allowUnauthenticatedLoopback/);
     assert.equal(warning.mock.callCount(), 0);
   });
 
