@@ -160,7 +160,7 @@ test('on five hosts, of which two die', async (t) => {
     const connection = ['--url', own.node.address, ...tokenFlags()];
     const { code, errors } = await runCommand(['groups', 'remove', '--id', String(first.node.nodeId), ...connection]);
     assert.equal(code, 1);
-    assert.match(errors, /still has \d+ replicas?, .* cannot move: list\/key-\d+.*"Recovering a group"/s);
+    assert.match(errors, /still has \d+ replicas?, .* cannot move: group list\/"key-\d+".*"Recovering a group"/s);
     assert.match((await runCommand(['groups', 'status', ...connection])).output, /Unhealthy groups \(10 of \d\d\)/);
   });
 

@@ -1,8 +1,6 @@
 /** The commands that show, add and remove the hosts of a cluster. */
 
-import { setTimeout } from 'node:timers/promises';
 import type { Command } from 'commander';
-import type { GroupsStatus } from 'zlayer-groups';
 import { ADD_TIMEOUT_MS, addMember } from '../add-member.ts';
 import { ClusterClient } from '../cluster-client.ts';
 import { type Context, EXIT_CODES } from '../context.ts';
@@ -10,7 +8,7 @@ import { formatCount, paragraphs } from '../format.ts';
 import { formatReasons, needsOperator, reasonsOf } from '../health-reasons.ts';
 import { parseAddress, parsePositive } from '../options.ts';
 import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
-import { formatName, formatStatus } from './format-status.ts';
+import { formatStatus } from './format-status.ts';
 
 interface HostOptions extends GroupsOptions {
   readonly id: number;
@@ -88,52 +86,20 @@ function finish(context: Context, done: string): void {
   context.finish({ done }, () => done);
 }
 
-/** How long the number of replicas must stay the same before the command looks for the cause. */
-const STALL_MS = 3000;
-
 async function drain(context: Context, options: HostOptions): Promise<void> {
   let shownCount = 0;
-  const onProgress = (count: number): void => {
+  let shownProblem: string | null = null;
+  const onProgress = (count: number, problem: string | null): void => {
     if (count !== shownCount && count > 0) {
       context.note(`host ${options.id} has ${formatCount(count, 'replica')} left`);
     }
     shownCount = count;
+    if (problem !== null && problem !== shownProblem) {
+      context.note(problem);
+      shownProblem = problem;
+    }
   };
-  await withClient(context, options, async (client, { timeoutMs }) => {
-    const ended = new AbortController();
-    const signal = AbortSignal.any([context.signal, ended.signal]);
-    const explainStalls = async (): Promise<never> => {
-      let notedProblem: string | null = null;
-      for (;;) {
-        const count = shownCount;
-        await setTimeout(STALL_MS, undefined, { signal }).catch(() => signal.throwIfAborted());
-        // The drain reports a cluster that does not respond.
-        const status = count > 0 && count === shownCount ? await client.status({ signal }).catch(() => null) : null;
-        const problem = status && quorumProblem(status);
-        if (status !== null && problem !== null && count <= status.unavailableCount) {
-          throw new Error(
-            `host ${options.id} still has ${formatCount(count, 'replica')}, and ${problem}. Then repeat this command`,
-          );
-        }
-        if (problem !== null && problem !== notedProblem) {
-          context.note(problem);
-          notedProblem = problem;
-        }
-      }
-    };
-    const drained = client.drain(options.id, { signal, timeoutMs, onProgress });
-    await Promise.race([drained, explainStalls()]).finally(() => ended.abort());
-  });
-}
-
-function quorumProblem({ groups, unavailableCount }: GroupsStatus): string | null {
-  const names = (groups?.unhealthy ?? []).filter(({ reason }) => reason === 'no-quorum').map(formatName);
-  if (names.length === 0) {
-    return null;
-  }
-  const more = unavailableCount > names.length ? ` and ${unavailableCount - names.length} more` : '';
-  return (
-    `the replicas of groups without a quorum cannot move: ${names.join(', ')}${more}. Restart their hosts, or follow ` +
-    '"Recovering a group" in docs/operations/groups.md'
+  await withClient(context, options, (client, { timeoutMs }) =>
+    client.drain(options.id, { signal: context.signal, timeoutMs, onProgress }),
   );
 }
