@@ -215,8 +215,7 @@ class KeyLog {
   /** The condition that a row references the new row of the parent. The join compares as a foreign key does. */
   #isReferenced({ table, columns }: Reference): string {
     const joins = this.#columns.map(
-      (column, index) =>
-        `parent.${column} = NEW.${column} AND parent.${column} = child.${quoteName(columns[index])}`,
+      (column, index) => `parent.${column} = NEW.${column} AND parent.${column} = child.${quoteName(columns[index])}`,
     );
     return `EXISTS (SELECT 1 FROM ${this.#parent} AS parent, main.${quoteName(table)} AS child
       WHERE ${joins.join(' AND ')})`;

@@ -176,7 +176,10 @@ test('the parent can be renamed or rebuilt before the orphans are deleted', () =
   for (const change of ['ALTER TABLE account RENAME name TO title;', rebuild]) {
     assertAsInSqlite(CASCADING, DELETE + change + CLEAN_UP);
   }
-  assertAsInSqlite(CASCADING, `${DELETE} ALTER TABLE account RENAME TO owner; ${CLEAN_UP.replace('M account', 'M owner')}`);
+  assertAsInSqlite(
+    CASCADING,
+    `${DELETE} ALTER TABLE account RENAME TO owner; ${CLEAN_UP.replace('M account', 'M owner')}`,
+  );
 });
 
 test('after PRAGMA foreign_keys = ON, a script may do itself what SQLite would have cascaded', () => {
