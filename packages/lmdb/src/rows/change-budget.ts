@@ -33,7 +33,7 @@ export function sizeOf(value: unknown): number {
   if (typeof value !== 'object' || value === null) {
     return sizeOfPrimitive(value);
   }
-  return (Object.getPrototypeOf(value) === Object.prototype && sizeOfFlat(value)) || sizeOfObject(value, new Map());
+  return sizeOfFlat(value) || sizeOfObject(value, new Map());
 }
 
 function sizeOfPrimitive(value: unknown): number {
@@ -43,8 +43,15 @@ function sizeOfPrimitive(value: unknown): number {
   return COST.primitive + (typeof value === 'bigint' ? value.toString(16).length : 0);
 }
 
-/** A shortcut for most rows. Returns 0 if a member is an object. */
+/** A shortcut for most rows and for keys. Returns 0 unless the value is a plain object or a short array of primitives. */
 function sizeOfFlat(row: object): number {
+  if (Array.isArray(row)) {
+    const isFlat = row.length < 16 && row.every((item) => typeof item !== 'object');
+    return isFlat ? row.reduce((sum, item) => sum + sizeOfPrimitive(item), COST.object) : 0;
+  }
+  if (Object.getPrototypeOf(row) !== Object.prototype) {
+    return 0;
+  }
   let size: number = COST.object;
   for (const name in row) {
     // Safe: the loop yields the names of this object.
