@@ -1,5 +1,6 @@
 /** The requests that an application writes to the log. */
 
+import type { WorkHold } from '../base/work-hold.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { Packed } from './tables.ts';
 
@@ -37,6 +38,9 @@ export interface KeyLimits {
   readonly room?: { readonly keys: number; readonly keptMs: number };
 }
 
+/** The limits that decide how the keys age. */
+export type Retention = Pick<KeyLimits, 'retentionMs' | 'room'>;
+
 /** The idempotency key of a call. */
 export interface Idempotency extends KeyLimits {
   readonly key: string;
@@ -59,7 +63,7 @@ export type NextTime = number | null | 'unknown';
 
 /**
  * A request from the leader or an operator. Clients cannot make these requests. Applying the same request twice has no
- * further effect.
+ * further effect on the application.
  */
 export type SystemRequest =
   | (RollbackChoice & {
@@ -76,10 +80,26 @@ export type SystemRequest =
    * next leader waits that long before it tries again.
    */
   | (EffectId & { readonly system: 'attempt'; readonly unfinished: number; readonly retryAfterMs: number | null })
-  | (EffectOutcome & { readonly system: 'succeed'; readonly result: unknown })
+  | (EffectOutcome & {
+      readonly system: 'succeed';
+      readonly result: unknown;
+      /** An `onResult` that must not run now, and why. It becomes a dead letter. From cluster version 8 on. */
+      readonly refused?: { readonly command: string; readonly error: string };
+    })
   /** Records a failed attempt. If `retryAfterMs` is `null`, the effect becomes a dead letter. */
   | (EffectOutcome & { readonly system: 'fail'; readonly error: string; readonly retryAfterMs: number | null })
   | { readonly system: 'retry' | 'discard' | 'discard-pending'; readonly key: string }
+  /** Runs the command of a dead letter again. It names the command, so that a leader which lacks it refuses. */
+  | (RollbackChoice & {
+      readonly system: 'rerun';
+      readonly key: string;
+      readonly id: LogIndex;
+      readonly command: string;
+    })
+  /** Advances the clock of the idempotency keys, and removes some that have expired. From cluster version 8 on. */
+  | (Retention & { readonly system: 'expire-keys' })
+  /** Sets or ends the hold of timers and effects. From cluster version 8 on. */
+  | { readonly system: 'hold'; readonly hold: WorkHold | null }
   /** Responds with the stored outcome of an earlier call, and changes nothing. See `idempotency.ts`. */
   | { readonly system: 'repeat'; readonly response: Packed };
 
@@ -95,6 +115,9 @@ export const SYSTEM_REQUESTS: ReadonlySet<unknown> = new Set<SystemRequest['syst
   'retry',
   'discard',
   'discard-pending',
+  'rerun',
+  'expire-keys',
+  'hold',
   'repeat',
 ]);
 
