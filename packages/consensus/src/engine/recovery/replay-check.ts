@@ -83,9 +83,14 @@ export class ReplayCheck {
     const isComparable = expected !== null && own !== undefined && own.method === expected.method;
     if (isComparable && own.value !== expected.value) {
       const entries = `entries ${this.#from.index + 1} to ${expected.at.index}`;
+      const { lastOverflowIndex } = this.#deps.stateMachine;
+      const overflow =
+        lastOverflowIndex > this.#from.index
+          ? `. Entry ${lastOverflowIndex} has overflowed the stack; if its call has succeeded, raise Node.js's --stack-size`
+          : '';
       this.onDifference(
         expected.at,
-        `after ${entries}, the checksum of the state is ${own.value} instead of ${expected.value}`,
+        `after ${entries}, the checksum of the state is ${own.value} instead of ${expected.value}${overflow}`,
         refuse,
       );
     }
@@ -106,18 +111,19 @@ export class ReplayCheck {
 
   /**
    * Handles a difference by calling `refuse`. If the operator has accepted this replay, or `acceptedReplays` is absent,
-   * the difference is only logged. `isRestore` is true if it was found while the snapshot was restored.
+   * the difference is only logged. `isRestore` is true if it was found while the snapshot was restored, and
+   * `isOverflow` if a command has overflowed the stack.
    */
   onDifference(
     at: LogId,
     description: string,
     refuse: (error: ReplayDiffersError) => void,
-    { isRestore = false }: { readonly isRestore?: boolean } = {},
+    cause: { readonly isRestore?: boolean; readonly isOverflow?: boolean } = {},
   ): void {
     const { nodeId, acceptedReplays, directory } = this.#deps;
     const override = this.#acceptanceToken();
     if (acceptedReplays !== undefined && !acceptedReplays.includes(override)) {
-      refuse(new ReplayDiffersError(nodeId, at, { description, override, isRestore, directory }));
+      refuse(new ReplayDiffersError(nodeId, at, { description, override, directory, ...cause }));
     } else {
       this.#accept(at, description);
     }
