@@ -53,7 +53,8 @@ export const APP_SITUATIONS = [
 export interface WorkloadDeps {
   readonly situations: Pick<Tally<(typeof APP_SITUATIONS)[number]>, 'count'>;
   readonly random: SeededRandom;
-  readonly failing: FailingWork;
+  /** Without it, no timer or result fails. */
+  readonly failing?: FailingWork;
   /** The longest time that an effect takes. */
   readonly effectMaxMs: number;
   /** Returns the time that a right wall clock shows. */
@@ -110,9 +111,10 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
       const { stateMachine, attach } = app.instantiate({
         ...host,
         rehearses: false,
-        onUnhandled: (at, failed) => (failing.isPlanned(failed.thrown) ? undefined : host?.onUnhandled?.(at, failed)),
+        onUnhandled: (at, failed) =>
+          failing?.isPlanned(failed.thrown) === true ? undefined : host?.onUnhandled?.(at, failed),
       });
-      failing.delayUpgrade(stateMachine);
+      failing?.delayUpgrade(stateMachine);
       return {
         stateMachine,
         attach(node) {
@@ -140,7 +142,7 @@ function definition(
       }
       open.delete(token);
       completedIn.getOrInsert(token, logId.term);
-      failing.mayFail(token, logId.index);
+      failing?.mayFail(token, logId.index);
     },
   });
   const notify = effect({
@@ -168,7 +170,7 @@ function definition(
       }
       if (armed.everyMs === undefined) {
         model.armed.delete(timer.key);
-        failing.mayFail(token, logId.index);
+        failing?.mayFail(token, logId.index);
       }
       model.firings += 1;
       model.open.set(logId.index, emit(notify, logId.index));
