@@ -25,7 +25,7 @@ import {
 /** A timer to set, or to cancel if `timer` is `null`; or an effect to add. */
 export type Write =
   | { readonly key: string; readonly timer: null }
-  | ({ readonly key: string } & Declaration)
+  | ({ readonly key: string; readonly keepsDueTime: boolean } & Declaration)
   | { readonly table: TableName<EffectRow>; readonly row: EffectRow };
 
 /** The maximum encoded size of the input of a timer or an effect. */
@@ -57,7 +57,7 @@ export class Context implements CommandContext {
   readonly group: CommandContext['group'];
   readonly #registry: Registry;
   readonly #clusterVersion: number;
-  readonly #transaction: AppTransaction | undefined;
+  readonly #transaction: Pick<AppTransaction, 'countWork'> | undefined;
   #writes: Write[] | null = null;
   #emitted = 0;
   #random: DeterministicRandom | null = null;
@@ -72,7 +72,7 @@ export class Context implements CommandContext {
     }: {
       readonly registry: Registry;
       readonly clusterVersion: number;
-      readonly transaction?: AppTransaction;
+      readonly transaction?: Pick<AppTransaction, 'countWork'>;
     } & GroupContext,
     { logId, timeMs, version, nonce }: ApplyContext,
     timer: CommandContext['timer'],
@@ -141,7 +141,7 @@ export class Context implements CommandContext {
     if (this.#registry.activeNameOf(handler, this.version) !== null) {
       const { afterMs } = when;
       const storesDelay = hasNewRules && repeat !== null && afterMs !== undefined;
-      this.#add({ key, timer: storesDelay ? { ...row, afterMs } : row, isAnchored: when.atMs !== undefined }, input);
+      this.#add({ key, timer: storesDelay ? { ...row, afterMs } : row, isAnchored: when.atMs !== undefined, keepsDueTime: hasNewRules }, input);
     }
   }
 

@@ -2,8 +2,9 @@
 
 import { StorageError } from 'zlayer-consensus';
 import type { App, AppApi, NodeApp } from 'zlayer-consensus/app';
+import type { ApplyContext } from 'zlayer-consensus/storage/memory';
 import { checkOptions } from 'zlayer-consensus/toolkit';
-import type { StateReadTransaction } from '../rows/state-transaction.ts';
+import type { StateReadTransaction, StateTransaction } from '../rows/state-transaction.ts';
 import { LMDB_STATE_MACHINE_OPTIONS, type LmdbStateMachineOptions } from '../store/options.ts';
 import { CheckedStateMachine } from './checked-state-machine.ts';
 import { CATALOGUE_TABLE, LmdbTables, LmdbTransaction } from './library-tables.ts';
@@ -45,7 +46,12 @@ export function lmdbApp<Commands, Queries>(
       apply: (transaction, request, context) => apply(new LmdbTransaction(transaction), request, context),
       validate,
       versions,
-      migrations,
+      migrations: Object.fromEntries(
+        Object.entries(migrations).map(([version, migrate]) => [
+          version,
+          (transaction: StateTransaction, context: ApplyContext) => migrate(transaction, context, () => new LmdbTransaction(transaction)),
+        ]),
+      ),
     });
     return {
       stateMachine: Object.assign(machine, { isValidateReadOnly: true }),

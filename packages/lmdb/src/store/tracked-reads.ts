@@ -33,7 +33,7 @@ export class RecentChanges {
   #sorted: { readonly since: number; readonly keys: readonly RowKey[] } | null = null;
 
   add(keys: readonly RowKey[]): void {
-    const sizeBytes = keys.reduce((sum, key) => sum + RECENT.keyBytes + key.length, RECENT.keyBytes);
+    const sizeBytes = keys.reduce<number>((sum, key) => sum + RECENT.keyBytes + key.length, RECENT.keyBytes);
     this.count += 1;
     this.#sorted = null;
     this.#groups.push({ keys, sizeBytes });

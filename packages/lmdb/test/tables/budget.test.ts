@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { httpStatus } from 'zlayer-consensus/app';
 import { startTestCluster } from '../../../testing/src/index.ts';
-import { table } from '../../src/index.ts';
+import { table, tableBuilder } from '../../src/index.ts';
 import { sizeOf } from '../../src/rows/change-budget.ts';
 import { openInline } from './inline.ts';
 import { release, some, users } from './users.ts';
@@ -187,4 +187,25 @@ test('a migration meets the budget in its trial, and one within it is activated'
   await deploy(100_000);
   await cluster.until(() => cluster.ids.every((id) => cluster.node(id).requestVersion() === 2));
   assert.ok((await cluster.run(cluster.node(1).queries.all())).every(({ age }) => age === 1));
+});
+
+test('a timer beyond the budget becomes a dead letter, which passes once the limit is raised', async (t) => {
+  let maxChangeBytes = 10_000;
+  const build = () => {
+    const { command, query, define } = tableBuilder(tables, { maxChangeBytes });
+    const fill = command({ run: (db) => insert(db, 0, 20) });
+    const start = command({ run: (_db, _input, { schedule }) => schedule('job', fill, undefined, { afterMs: 1 }) });
+    return define({ commands: { start, fill }, queries: { count: query({ run: (db) => db.t.count() }) } });
+  };
+  const cluster = await startTestCluster({ app: () => ({ instantiate: (host) => build().instantiate({ ...host, onUnhandled: undefined }) }), nodes: 1 });
+  t.after(() => cluster.close());
+  await cluster.run(cluster.node(1).commands.start());
+  await cluster.advance(2000);
+  maxChangeBytes = 100_000;
+  cluster.crash(1);
+  const node = await cluster.restart(1);
+  const [letter] = await cluster.run(node.deadLetters.list());
+  assert.match(letter.error, /maxChangeBytes/);
+  await cluster.run(node.deadLetters.retry(letter.key));
+  assert.equal(await cluster.run(node.queries.count()), 20);
 });
