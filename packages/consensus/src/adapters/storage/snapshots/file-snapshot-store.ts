@@ -18,7 +18,7 @@ import { checkOptions, required, STRING } from '../../../base/validation.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import { checkedFileSystem, directoryBytes, isMissing } from '../../system/file-io.ts';
 import { retryTransient, systemFileSystemWith } from '../../system/system-file-system.ts';
-import { type ChecksumFile, readChecksum, writeChecksum } from './checksum-file.ts';
+import { addChecksum, type ChecksumFile, readChecksum, readChecksums, writeChecksums } from './checksum-file.ts';
 import { EARLIER_SNAPSHOT_FILE, ONLY_EARLIER_SNAPSHOT } from './earlier-snapshot.ts';
 import { FileSnapshotWriter, UnfinishedSnapshot } from './file-snapshot-writer.ts';
 import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
@@ -71,6 +71,8 @@ export class FileSnapshotStore implements SnapshotStore {
   #unfinished: UnfinishedSnapshot | null = null;
   /** The only writer that may still write. */
   #writer: SnapshotWriter | null = null;
+  /** The contents of the checksum file; `null` until the first checksum is saved. */
+  #checksums: readonly StateChecksum[] | null = null;
 
   /** @throws TypeError, RangeError if an option is unknown or out of range */
   constructor(options: FileSnapshotStoreOptions) {
@@ -181,7 +183,12 @@ export class FileSnapshotStore implements SnapshotStore {
 
   async saveChecksum(checksum: StateChecksum | null, wantsSync = false): Promise<void> {
     try {
-      await this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum, wantsSync));
+      await this.#exclusive(async () => {
+        const file = this.#checksumFile('saveChecksum');
+        this.#checksums =
+          checksum === null ? [] : addChecksum(this.#checksums ?? (await readChecksums(file)), checksum);
+        await writeChecksums(file, this.#checksums, wantsSync);
+      });
     } catch (error) {
       // The write may have failed because the directory was removed. `checkFiles` then throws a more useful error.
       await this.checkFiles();
