@@ -53,8 +53,6 @@ const commands = scripts.flatMap((code) => code.replaceAll('\\\n', '').split(/\n
 test('the JavaScript fragments in the documents compile', () => {
   const fragments = blocks
     .filter(({ language, path }) => language === 'js' && !EXECUTED.test(path))
-    // `runbooks.slow.test.ts` runs this program. Its commands have no types.
-    .filter(({ code }) => !code.startsWith('// repair.mjs'))
     // `testing.test.ts` runs this test, beside the application that it imports.
     .filter(({ code }) => !code.includes('an unpaid order is reminded'))
     // `common-mistakes.slow.test.ts` runs these pairs. Some of the wrong lines do not compile.

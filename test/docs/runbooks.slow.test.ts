@@ -1,7 +1,7 @@
 /** Runs the commands of the runbooks in a shell, against three nodes of an application with typed commands. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { symlinkSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
@@ -9,8 +9,9 @@ import { fileURLToPath } from 'node:url';
 import { startNode } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
-import { lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
 import { GroupClient, startHost } from 'zlayer-groups';
+import { ordersApp, PAID } from '../../packages/cli/test/orders-app.ts';
+import { SILENT } from '../../packages/consensus/test/support/cluster.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -31,11 +32,6 @@ function commandsOf(page: string, level: number, title: string, position = 0): s
   return block.code.trim().split('\n');
 }
 
-interface Account {
-  readonly name: string;
-  readonly balance: bigint;
-}
-
 /** @param fee What a bad release takes from each deposit. */
 function accountsApp(fee: bigint, send: (name: string) => void) {
   const { command, query, effect, define } = appBuilder(() => ({ accounts: new Map<string, { balance: bigint }>() }));
@@ -50,11 +46,6 @@ function accountsApp(fee: bigint, send: (name: string) => void) {
     deposit: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 400n - fee }) }),
     greet: command({ run: (_state, name: string, { emit }) => void emit(welcome, { name, at: new Date(0) }) }),
     audit: command({ run: (_state, name: string, { emit }) => void emit(report, name) }),
-    deleteAll: command({ run: ({ accounts }) => accounts.clear() }),
-    restoreAccount: command({
-      run: ({ accounts }, { name, balance }: Account) =>
-        !accounts.has(name) && accounts.set(name, { balance }).has(name),
-    }),
   };
   return define({
     commands,
@@ -63,31 +54,9 @@ function accountsApp(fee: bigint, send: (name: string) => void) {
   });
 }
 
-/** The calls of `accountsApp` that a repair needs. */
-function accountsInLmdb(directory: string) {
-  const { command, query, define } = appBuilder<StateTransaction, StateReadTransaction>();
-  const tableIn = (rows: StateTransaction) => rows.table<string, { balance: bigint }>('accounts');
-  const commands = {
-    open: command({ run: (rows, name: string) => tableIn(rows).put(name, { balance: 0n }) }),
-    deposit: command({ run: (rows, name: string) => tableIn(rows).put(name, { balance: 400n }) }),
-    deleteAll: command({ run: (rows) => void [...tableIn(rows).range()].map(([name]) => tableIn(rows).remove(name)) }),
-    restoreAccount: command({
-      run(rows, { name, balance }: Account) {
-        const isMissing = tableIn(rows).get(name) === undefined;
-        if (isMissing) {
-          tableIn(rows).put(name, { balance });
-        }
-        return isMissing;
-      },
-    }),
-  };
-  const all = query({ run: (rows) => [...rows.table('accounts').range()] });
-  return lmdbApp(define({ commands, queries: { all } }), { directory });
-}
-
 async function startService(
   t: TestContext,
-  { badNodeIds = [] as number[], isInLmdb = false, send = (_name: string): void => undefined } = {},
+  { badNodeIds = [] as number[], others = {} as object, send = (_name: string): void => undefined } = {},
 ) {
   const folder = temporaryDirectory();
   const peers = await freeAddresses(3);
@@ -96,7 +65,6 @@ async function startService(
   writeFileSync(join(folder, 'token'), TOKEN);
   writeFileSync(join(folder, 'writer'), WRITER_TOKEN);
   const start = async (id: number, fee = badNodeIds.includes(id) ? 1n : 0n) => {
-    const others: object = isInLmdb ? { app: accountsInLmdb(join(folder, `node-${id}`, 'state')) } : {};
     const node = await startNode({
       id,
       address: peers[id - 1] ?? '',
@@ -120,7 +88,7 @@ async function startService(
 function shellIn(folder: string, peers: readonly string[]) {
   return async (command: string, code = 0): Promise<string> => {
     const line = command
-      .replace(/^node/, NODE)
+      .replace('/var/lib/app', 'node-2')
       .replace('zlayer-consensus', PROGRAM)
       .replaceAll('/data/', '')
       .replaceAll(/10\.0\.0\.(\d):9000/g, (_address, id) => peers[id - 1] ?? '');
@@ -290,30 +258,54 @@ test('retries a dead letter, and discards another', async (t) => {
   assert.ok(logged.some((line) => line.includes(`retryDeadLetter {"key":"${ada.key}"}`) && line.endsWith('OK')));
 });
 
-for (const isInLmdb of [false, true]) {
-  test(`gets 300 deleted accounts back ${isInLmdb ? 'in LMDB' : 'in memory'}, and keeps later writes`, async (t) => {
-    const { nodes, run, folder } = await startService(t, { isInLmdb });
-    const [{ commands }] = nodes;
-    const namesOf = (prefix: string, length: number) => Array.from({ length }, (_, number) => `${prefix}-${number}`);
-    const [old, later] = [namesOf('old', 300), [...namesOf('later', 50), 'old-7']];
-    await Promise.all(old.map((name) => commands.deposit(name)));
-    await run('zlayer-consensus backup --to backup --url 10.0.0.1:9000 --token-file token');
-    await commands.open('between the backup and the mistake');
-    await commands.deleteAll();
-    await Promise.all(later.map((name) => commands.open(name)));
+for (const kind of ['tables', 'memory'] as const) {
+  test(`gets deleted orders back (${kind}): refunded orders stay refunded, and later writes are kept`, async (t) => {
+    const refunds: string[] = [];
+    const app = ordersApp(kind, { onRefund: (id) => void refunds.push(id) });
+    const config = { ...REAL_TIME_CONFIG, maxInSnapshotLogToKeep: 0, maxLogBytesSinceBackup: 2 ** 20 };
+    const { nodes, peers, folder } = await startService(t, { others: { app, config } });
+    const [address = ''] = await freeAddresses(1);
+    const run = shellIn(folder, [...peers, address]);
+    const client = new ConsensusClient({ endpoints: peers, authToken: TOKEN });
+    t.after(() => client.close());
+    const { commands, queries } = client.app<typeof app>();
+    const ids = Array.from({ length: 100 }, (_, number) => `old-${number}`);
+    await Promise.all(ids.map((id) => commands.place(id)));
+    await run('zlayer-consensus backup --to backup --url 10.0.0.2:9000 --token-file token');
+    await Promise.all(ids.slice(0, 20).map((id) => commands.refund(id)));
+    await until(() => refunds.length === 20);
+    await commands.erase('old-50');
+    await commands.place('between');
+    const before = await queries.all();
+    await commands.purge();
+    await commands.place('later');
+    await commands.place('old-70');
+    const later = await queries.all();
+    await nodes[1].ensureLinearizable();
+    await nodes[1].raft.trigger().snapshot();
 
-    const blockAt = (position: number) => commandsOf(RECOVERY_PAGE, 2, 'Repairing a wrong request', position);
-    writeFileSync(join(folder, 'repair.mjs'), blockAt(1).join('\n'));
-    symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), join(folder, 'node_modules'));
-    let transcript = '';
-    for (const command of blockAt(0)) {
-      transcript += `$ ${command}\n${await run(command)}`;
+    const step = (position: number) => commandsOf(RECOVERY_PAGE, 2, 'Repairing a wrong request', position).join();
+    const [, index = ''] = /^ *([\d,]+) .*command: 'purge'/m.exec(await run(step(0))) ?? [];
+    t.diagnostic(await run(step(1).replace('5127', index)));
+    const options = { id: 1, address, peers: [address], authToken: TOKEN, logger: SILENT, app };
+    const copy = await startNode({
+      ...options,
+      directory: join(folder, 'copy'),
+      config: { ...REAL_TIME_CONFIG, clusterName: 'repair' },
+    });
+    t.after(() => copy.shutdown());
+    assert.deepEqual(await copy.queries.all(), before);
+    if (kind === 'memory') {
+      await copy.shutdown();
     }
-    t.diagnostic(transcript);
-    assert.match(transcript, /restored 299 accounts/);
-    const rows = (names: string[], balance: bigint) => names.map((name) => [name, { balance }] as const);
-    for (const node of nodes) {
-      assert.deepEqual(new Map(await node.queries.all()), new Map([...rows(old, 400n), ...rows(later, 0n)]));
-    }
+    await run(step(kind === 'tables' ? 2 : 3));
+    await run(step(4));
+
+    const repaired = await queries.all();
+    assert.deepEqual(repaired, { ...before, ...later });
+    assert.equal(Object.values(repaired).filter(({ status }) => status !== PAID).length, 20);
+    assert.equal(repaired['old-50'], undefined);
+    assert.equal(await commands.refund('old-3'), false);
+    assert.equal(refunds.length, 20);
   });
 }

@@ -46,6 +46,11 @@ export interface InspectOptions extends OfflineOptions {
   readonly toIndex?: LogIndex | undefined;
   /** The maximum number of entries to return. Default: 10. */
   readonly limit?: number | undefined;
+  /**
+   * Returns only requests whose bytes contain this text, such as the name of a command. Without `fromIndex`, these are
+   * the last `limit` matches in the whole log. Default: all entries.
+   */
+  readonly containing?: string | undefined;
 }
 
 /** One index of the log, as `inspectStorage` returns it. Each request of a batch is listed separately. */
@@ -154,6 +159,7 @@ export async function inspectStorage(options: InspectOptions): Promise<StorageRe
     fromIndex: COUNT,
     toIndex: COUNT,
     limit: COUNT,
+    containing: STRING,
   });
   const paths = await findStorage(options.directory);
   const isInUse = await isDirectoryInUse(paths.directory);
@@ -188,8 +194,12 @@ async function readEntries(
 ): Promise<Pick<StorageReport, 'entries' | 'issues'>> {
   const { limit = DEFAULT_LIMIT, signal } = options;
   const endIndex = Math.min(options.toIndex ?? Number.MAX_SAFE_INTEGER, log.lastLogId.index + 1);
-  const fromIndex = Math.max(lastPurged.index + 1, options.fromIndex ?? endIndex - limit);
-  const toIndex = Math.min(endIndex, fromIndex + limit);
+  const text = options.containing === undefined ? null : Buffer.from(options.containing);
+  const span = text === null ? limit : Number.POSITIVE_INFINITY;
+  const fromIndex = Math.max(lastPurged.index + 1, options.fromIndex ?? endIndex - span);
+  const toIndex = Math.min(endIndex, fromIndex + span);
+  const matches = ({ payload: { buffer, byteOffset, byteLength } }: Pick<Entry, 'payload'>): boolean =>
+    text === null || Buffer.from(buffer, byteOffset, byteLength).includes(text);
   const entries: InspectedEntry[] = [];
   const issues: StorageIssue[] = [];
   if (fromIndex < toIndex) {
@@ -199,9 +209,11 @@ async function readEntries(
       toIndex,
       progress: new ProgressTracker({ signal }),
       onEntry: (entry, record) => {
-        const inspected = inspectEntry(entry, record.byteLength);
+        const inspected = matches(entry) ? inspectEntry(entry, record.byteLength).filter(matches) : [];
         const inRange = inspected.filter(({ logId }) => logId.index >= fromIndex && logId.index < toIndex);
         entries.push(...inRange);
+        const excess = Math.max(0, entries.length - limit);
+        entries.splice(options.fromIndex === undefined ? 0 : limit, excess);
       },
       onIssue: (issue) => issues.push(issue),
     });

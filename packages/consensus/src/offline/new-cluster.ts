@@ -113,7 +113,7 @@ export function recoveredEnd(
   last: LogId,
   term: Term,
   lastTimeMs: number,
-  options: BumpOptions & { readonly effects?: EffectsChoice | undefined },
+  options: BumpOptions & { readonly effects?: EffectsChoice | 'permanent' | undefined },
 ): RecoveredEnd {
   const appendedCount = 1 + Number(options.effects !== undefined) + Number(options.bumpIndex !== 0);
   const lastIndex = last.index + appendedCount;
@@ -133,7 +133,7 @@ export function recoveryEntries(
   { lastLogId, bumpIndex }: RecoveredEnd,
   membership: Membership,
   timeMs: number,
-  effects?: EffectsChoice,
+  effects?: EffectsChoice | 'permanent',
 ): readonly Entry[] {
   const requests = [
     ...(effects === undefined ? [] : [encodeHold(effects)]),

@@ -82,7 +82,7 @@ export async function walkLog(options: WalkOptions): Promise<void> {
       if (record.index >= toIndex) {
         return;
       }
-      const decoded = decode(record, toIndex);
+      const decoded = decodeScanned(record, toIndex);
       if (typeof decoded === 'string') {
         onIssue({ severity: 'corruption', file: view.directory, index: record.index, problem: decoded });
       } else {
@@ -95,7 +95,7 @@ export async function walkLog(options: WalkOptions): Promise<void> {
 }
 
 /** Returns the entry, or a description of the corruption. */
-function decode(record: ScannedRecord, toIndex: LogIndex): { entry: Entry; bytes: Uint8Array } | string {
+export function decodeScanned(record: ScannedRecord, toIndex: LogIndex): { entry: Entry; bytes: Uint8Array } | string {
   if (record.type === 'corrupt') {
     const [first, last] = [record.index, Math.min(record.toIndex, toIndex) - 1];
     const lost = last === first ? `entry ${first}` : `entries ${first} to ${last}`;
