@@ -33,3 +33,26 @@ test('counts small objects by their overhead, in slices, and stops above the lim
   assert.equal(turns(), 10);
   assert.ok((await estimateBytes(state, 1000, slices)) < 1100);
 });
+
+for (const heap of [undefined, { binaryBytesMax: 1e9 }]) {
+  test(`counts each different property name once, ${heap ? 'for the heap' : 'for a group'}`, async () => {
+    const sizeWith = (nameOf: (id: number) => string): Promise<number> => {
+      const records = Array.from({ length: 5000 }, (_, id) => ({ [nameOf(id).padEnd(600)]: 1 }));
+      return estimateBytes(records, 1e9, countingSlices().slices, heap);
+    };
+    const [shared, different] = [await sizeWith(() => 'field'), await sizeWith(String)];
+    assert.ok(shared < 5000 * 200, `${shared}`);
+    assert.ok(different - shared > 4999 * 600, `${different}`);
+  });
+}
+
+test('binary data has a limit of its own beside the heap, and a part of a buffer counts as all of it', async () => {
+  const isFull = async (state: unknown, limitBytes = 10_000): Promise<boolean> =>
+    (await estimateBytes(state, limitBytes, countingSlices().slices, { binaryBytesMax: 1e6 })) > limitBytes;
+  const bytes = new Uint8Array(600_000);
+  assert.equal(await isFull([bytes, new ArrayBuffer(399_000), 'x'.repeat(9000)]), false);
+  assert.equal(await isFull([bytes, new ArrayBuffer(401_000)]), true);
+  assert.equal(await isFull([bytes, new ArrayBuffer(401_000)], 2e6), false);
+  assert.equal(await isFull([bytes.subarray(0, 8), bytes.subarray(8, 16)]), false);
+  assert.equal(await isFull([bytes.subarray(0, 8), bytes.slice().subarray(0, 8)]), true);
+});

@@ -1,5 +1,6 @@
 /** Bounds the bytes that are held for many callers together. */
 import { BusyError } from 'zlayer-consensus';
+import { heapLimitBytes } from 'zlayer-consensus/toolkit';
 
 /** The share of the heap's limit. A request takes several times its size once it is decoded and waits for its turn. */
 const HEAP_SHARE = 1 / 16;
@@ -37,9 +38,7 @@ export class MemoryBudget {
   constructor(subject: string, options: BudgetOptions = REQUESTS) {
     this.#subject = subject;
     this.#options = options;
-    // Load the module only now, as an import would slow every application's start.
-    const heapBytes = process.getBuiltinModule('node:v8').getHeapStatistics().heap_size_limit;
-    this.#bytesMax = Math.floor(heapBytes * HEAP_SHARE);
+    this.#bytesMax = Math.floor(heapLimitBytes() * HEAP_SHARE);
   }
 
   open(): Holding {

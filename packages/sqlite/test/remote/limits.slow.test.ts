@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { Agent, request } from 'node:http';
 import { type TestContext, test } from 'node:test';
-import v8 from 'node:v8';
 import { codesOf, pipeline, post, type Served, serveAlone, textsIn } from './support.ts';
 
 const insert = (text: string): string => `INSERT INTO item (text) VALUES ('${text}')`;
@@ -11,10 +10,9 @@ const CLOSE = { type: 'close' };
 /** A query of this many bytes. */
 const padded = (length: number): string => 'SELECT 1'.padEnd(length);
 
-/** A server that holds 100,000 bytes of requests, and as many of stored SQL. */
+/** A server that holds 128 KiB of requests, and as many of stored SQL. */
 async function serveWithSmallHeap(t: TestContext): Promise<Served> {
-  const statistics = { ...v8.getHeapStatistics(), heap_size_limit: 1_600_000 };
-  const { mock } = t.mock.method(v8, 'getHeapStatistics', () => statistics);
+  const { mock } = t.mock.property(process, 'execArgv', ['--max-old-space-size=2']);
   return await serveAlone(t).finally(() => mock.restore());
 }
 

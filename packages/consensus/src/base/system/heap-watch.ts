@@ -2,17 +2,17 @@
 
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { oldSpaceLimitBytes } from './heap-limit.ts';
+import { heapLimitBytes } from './heap-limit.ts';
 
 /** V8 gives up when collections leave more than four fifths of the heap in use. */
-const FULL_SHARE = 3 / 4;
+export const FULL_SHARE: number = 3 / 4;
 
 /** Work that has added less than this share of the heap is not the cause, and is not worth a collection. */
-const GROWTH_SHARE = 1 / 16;
+export const GROWTH_SHARE: number = 1 / 16;
 
 /** Watches one piece of work, from its creation on. */
 export class HeapWatch {
-  readonly #limitBytes = oldSpaceLimitBytes();
+  readonly #limitBytes = heapLimitBytes();
   /** The least that was in use since the work began. */
   #floorBytes = oldObjectBytes();
   #collectedBytes = this.#floorBytes;
@@ -43,7 +43,7 @@ export function oldObjectBytes(): number {
 
 let collect: (() => void) | undefined;
 
-/** Runs a full collection, which blocks for about a second for each gigabyte of small objects. */
+/** Runs a full collection, which blocks for one to several seconds for each gigabyte of small objects. */
 export function collectGarbage(): void {
   collect ??= globalThis.gc;
   if (collect === undefined) {
