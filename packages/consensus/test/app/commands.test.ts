@@ -173,6 +173,8 @@ describe('commands and queries', () => {
       nextTimerHasGrace: false,
       failingTimer: null,
       nextEffectMs: null,
+      nextKeyExpiryMs: null,
+      hold: null,
       effects,
     });
     assert.deepEqual(failures, []);
