@@ -121,3 +121,22 @@ test('rejects a limit that is not a positive number or a function', async () => 
     /the kind 'cart'.*maxBytes/,
   );
 });
+
+test('a full group whose effects wait hibernates, and runs them once its limit is raised', async () => {
+  let [limit, runCount] = [100_000, 0];
+  const { command, effect, define } = appBuilder((): string[] => []);
+  const store = command({ run: (pages, _outcome: unknown) => void pages.push('x'.repeat(10_000)) });
+  const download = effect({ run: () => String(++runCount).padEnd(10_000), concurrency: 1, onResult: store });
+  const crawl = command({
+    run: (_pages, _input, { emit }) => Array.from({ length: 30 }, () => emit(download, undefined)).length,
+  });
+  const app = define({ commands: { crawl, store }, effects: { download } });
+  const kinds = { site: { ...app, maxBytes: () => limit } };
+  const hosts = await TestHosts.start({ kinds, hibernateAfterMs: 1000, hostCount: 1 });
+  await hosts.run(hosts.host(1).group('site', 'a').commands.crawl());
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.ok(runCount >= 8 && runCount <= 15, `${runCount} effects`);
+  limit = 1_000_000;
+  await hosts.run(hosts.host(1).group('site', 'a').commands.store(null));
+  await hosts.until(() => runCount === 30, 'the other effects');
+});

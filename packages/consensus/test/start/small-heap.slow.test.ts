@@ -5,7 +5,7 @@ import { NODE_COMMAND, NodeProcess } from '../../../../test/support/node-process
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 
 async function run(t: TestContext, way: string, flags = ['--max-old-space-size=96']) {
-  const program = [new URL('./small-heap.ts', import.meta.url), way, await temporaryDirectory(t)] as const;
+  const program = [new URL('./small-heap.ts', import.meta.url), way, temporaryDirectory()] as const;
   return await new NodeProcess(t, [...program], { command: [...NODE_COMMAND, ...flags] }).nextMessage();
 }
 

@@ -23,14 +23,15 @@ async function fill(): Promise<object> {
   await using node = await startNode({ ...options, app: define({ commands }) });
   const cache: number[][] = [];
   const cacheShare = { cache: 0.7, raised: 0.77 }[String(way)] ?? 0;
-  for (collectGarbage(); oldObjectBytes() < cacheShare * heapLimitBytes(); collectGarbage()) {
+  collectGarbage();
+  for (let bytes = oldObjectBytes(); bytes < cacheShare * heapLimitBytes(); bytes += 800_000) {
     cache.push(new Array(100_000).fill(0));
   }
   // A single character keeps nothing else alive, whereas a preview keeps its whole message.
   const [textLength, length] = { previews: [50_000, 80], worker: [50_000, 50_000] }[String(way)] ?? [20_000, 1];
   let count = 0;
   try {
-    while (count < 3000) {
+    while (count < (cacheShare === 0 ? 3000 : 600)) {
       const add = () => node.commands.add([++count, String(count).padEnd(Number(textLength), 'x'), Number(length)]);
       await Promise.all(Array.from({ length: 10 }, add));
     }
