@@ -3,6 +3,6 @@
  *
  * @module zlayer-consensus-testing
  */
-export type { TestCluster, TestClusterOptions, TestClusterSettings } from './cluster/test-cluster.ts';
+export type { ReadableState, TestCluster, TestClusterOptions, TestClusterSettings } from './cluster/test-cluster.ts';
 export { startTestCluster } from './cluster/test-cluster.ts';
 export type { TestRelease } from './cluster/test-machine.ts';

@@ -29,6 +29,7 @@ import {
   lmdbError,
 } from './lmdb-errors.ts';
 import { checkedValue, RowEncoder, type StoredRow } from './stored-row.ts';
+import { withRealImmediates } from './system/real-immediates.ts';
 
 /** The key of the applied position. It sorts before all rows. */
 const APPLIED_KEY: RowKey = '\x01';
@@ -86,8 +87,8 @@ interface Untyped {
  * One LMDB environment, with all rows in its main database. Writing requires the lock on the parent directory.
  *
  * `overlappingSync` is off: a commit syncs the data pages before it writes the meta page that refers to them. After a
- * power failure, the file is therefore consistent and contains every completed commit. The file grows as needed and
- * never shrinks, but freed pages are reused.
+ * power failure, the file is therefore consistent and contains every completed commit. The file grows as needed, and
+ * freed pages are reused. Only a new state has a smaller file (`compact-state.ts`).
  */
 export class StateEnvironment {
   readonly path: string;
@@ -333,7 +334,7 @@ export class StateEnvironment {
         if (attempt > 1) {
           await this.#commitNothing();
         }
-        await start();
+        await withRealImmediates(start);
         return;
       } catch (failure) {
         const cause = await causeOfFailedWrite(this.path, await causeOfFailedCommit(failure));
@@ -352,7 +353,7 @@ export class StateEnvironment {
     this.#root.resetReadTxn();
     const record = this.#getBytes(APPLIED_KEY, null);
     if (record !== undefined) {
-      await this.#root.put(APPLIED_KEY, Buffer.copyBytesFrom(record, 0, record.length));
+      await withRealImmediates(() => this.#root.put(APPLIED_KEY, Buffer.copyBytesFrom(record, 0, record.length)));
     }
   }
 
