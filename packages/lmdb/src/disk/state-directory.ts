@@ -104,8 +104,12 @@ export class StateDirectory {
   /**
    * Builds the next state by calling `fill`. If this rejects, the current state is unchanged. The result's `publish`
    * makes the new state current.
+   * @param owner Default: the log store that was passed to `open`.
    */
-  async build(fill: (environment: StateEnvironment) => Promise<void>): Promise<BuiltState> {
+  async build(
+    fill: (environment: StateEnvironment) => Promise<void>,
+    owner: string = this.#owner,
+  ): Promise<BuiltState> {
     const { makeDirectory, remove, rename, syncDirectory } = systemFileSystemWith(this.#retry);
     const number = this.#number + 1;
     const building = join(this.path, `building-${number}`);
@@ -119,7 +123,7 @@ export class StateDirectory {
       } finally {
         await environment.close();
       }
-      await writeOwner(building, this.#owner, this.#retry);
+      await writeOwner(building, owner, this.#retry);
       await syncDirectory(building);
     } catch (error) {
       await remove(building);

@@ -165,7 +165,7 @@ const BATCH_BYTES = 256 * 1024;
 type RestoreTarget = Pick<StateEnvironment, 'append' | 'write'>;
 
 interface RestoreSource {
-  readonly meta: SnapshotMeta;
+  readonly meta: Pick<SnapshotMeta, 'lastLogId' | 'lastTimeMs' | 'membership'>;
   readonly chunks: AsyncIterable<Uint8Array>;
   /** Throws if the restore should be aborted. */
   readonly check: () => void;
