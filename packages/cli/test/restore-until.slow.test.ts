@@ -100,7 +100,8 @@ for (const kind of ['tables', 'memory'] as const) {
     const learner = await startNode({
       id: 2,
       address: spare,
-      peers: [own],
+      peers: [own, spare],
+      clusterState: 'existing',
       directory: join(root, 'learner'),
       logger: SILENT,
       app: ordersApp(kind),
