@@ -43,6 +43,11 @@ export interface InspectedState {
   readonly rows: AsyncIterable<StateRow>;
 }
 
+interface OpenedState extends InspectedState {
+  /** Reads the rows again for each call. It is `null` unless the state is in LMDB. */
+  readonly storedRows: (() => AsyncIterable<StoredRow>) | null;
+}
+
 const LMDB_FORMAT = 'zlayer-lmdb-state/1';
 const IS_SQLITE =
   'the state is an SQLite database: write it to a file with `zlayer-sqlite backup`, and use `sqlite3` or `sqldiff`';
@@ -57,6 +62,12 @@ const IS_SQLITE =
  */
 export async function inspectState(options: InspectStateOptions): Promise<InspectedState> {
   checkOptions('inspectState', options, { ...OFFLINE_OPTIONS, path: required(STRING), decodeStoredRows: FUNCTION });
+  const { storedRows: _, ...state } = await openState(options);
+  return state;
+}
+
+/** Like `inspectState`, and also offers the undecoded rows. */
+export async function openState(options: InspectStateOptions): Promise<OpenedState> {
   const stats = await stat(options.path).catch(() => null);
   if (stats?.isFile() === true) {
     return { ...(await inspectFile(options.path, options)), hasLaterEntries: false, isInUse: false };
@@ -92,7 +103,8 @@ export async function inspectState(options: InspectStateOptions): Promise<Inspec
     );
   }
   const position = state.applied.lastApplied;
-  return { position, hasLaterEntries: end.index > position.index, isInUse, rows: readStoredRows(state.path, options) };
+  const storedRows = (): AsyncIterable<StoredRow> => readStoredRows(state.path, options);
+  return { position, hasLaterEntries: end.index > position.index, isInUse, rows: decoded(storedRows()), storedRows };
 }
 
 /**
@@ -120,7 +132,11 @@ export async function* readSnapshotRows(
     throw new SnapshotError('cannot read a state from LMDB: pass decodeStoredRows from zlayer-consensus-lmdb');
   }
   const { rest } = await openSnapshot(codecId, chunks);
-  for await (const row of decodeStoredRows(rest)) {
+  yield* decoded(decodeStoredRows(rest));
+}
+
+async function* decoded(rows: AsyncIterable<StoredRow>): AsyncGenerator<StateRow, void> {
+  for await (const row of rows) {
     yield* rowsOfStored(row);
   }
 }
@@ -128,11 +144,19 @@ export async function* readSnapshotRows(
 async function inspectFile(
   path: string,
   options: InspectStateOptions,
-): Promise<Omit<InspectedState, 'hasLaterEntries' | 'isInUse'>> {
+): Promise<Omit<OpenedState, 'hasLaterEntries' | 'isInUse'>> {
   const { snapshot } = await openSnapshotFile(checkedFileSystem(systemFileSystem), path);
   const { codecId, meta } = snapshot;
-  const chunks = readSnapshot(path, new ProgressTracker(options));
-  return { position: meta.lastLogId, rows: readSnapshotRows({ codecId, chunks }, options) };
+  const read = (): AsyncIterable<Uint8Array> => readSnapshot(path, new ProgressTracker(options));
+  async function* storedRows(): AsyncGenerator<StoredRow, void> {
+    const { rest } = await openSnapshot(codecId, read());
+    yield* options.decodeStoredRows?.(rest) ?? [];
+  }
+  return {
+    position: meta.lastLogId,
+    rows: readSnapshotRows({ codecId, chunks: read() }, options),
+    storedRows: codecId.endsWith(LMDB_FORMAT) ? storedRows : null,
+  };
 }
 
 async function decodeState(chunks: AsyncIterable<Uint8Array>): Promise<unknown> {
@@ -147,14 +171,14 @@ async function decodeState(chunks: AsyncIterable<Uint8Array>): Promise<unknown> 
   return parts[1];
 }
 
-async function* readStoredRows(path: string, options: InspectStateOptions): AsyncGenerator<StateRow, void> {
+async function* readStoredRows(path: string, options: InspectStateOptions): AsyncGenerator<StoredRow, void> {
   const progress = new ProgressTracker({ signal: options.signal });
   // The earlier scan would have failed without `openStateReader`. It has also checked the pages of the LMDB file, so
   // `isInUse: true` skips a second check.
   const reader = await options.openStateReader?.(path, { isInUse: true });
   try {
     for (const row of reader?.rows() ?? []) {
-      yield* rowsOfStored(row);
+      yield row;
       await progress.advance(0, row.bytes.byteLength);
     }
   } finally {

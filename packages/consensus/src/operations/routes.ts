@@ -12,6 +12,7 @@ import { type AdminMethod, isAdminMethod, METHODS } from '../codec/rpc/methods.t
 import { toRemoteFailure } from '../codec/rpc/remote-error.ts';
 import * as is from '../codec/rpc/schema.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
+import type { ActionRules } from '../node/extension.ts';
 import { clusterStatus } from '../node/service/cluster-status.ts';
 import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
 import { backupRequest, sendBackup } from './send-backup.ts';
@@ -36,7 +37,7 @@ export interface Route {
   readonly run: (call: OperationsCall) => void | Promise<void>;
 }
 
-/** The size limit of an action's request body. */
+/** The default size limit of an action's request body. */
 const ACTION_BYTES_MAX = 4096;
 
 const JSON_TYPE = 'application/json';
@@ -70,8 +71,8 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
 /** Runs an action with the fields of the request's body, and returns the body of the response. */
 type Act = (call: OperationsCall, fields: Record<string, unknown>, options: CallOptions) => Promise<object>;
 
-function actionRoute(name: string, act: Act): Route {
-  return { method: 'POST', role: 'admin', run: (call) => serveAction(name, act, call) };
+function actionRoute(name: string, act: Act, rules: ActionRules = {}): Route {
+  return { method: 'POST', role: 'admin', run: (call) => serveAction(name, act, rules, call) };
 }
 
 async function callMethod<Name extends AdminMethod>(
@@ -119,27 +120,28 @@ export function routeAt(path: string, node: OperationsCall['node'] | null): Rout
   }
   // On a host of groups, the arguments of the added actions contain a group's name. Record those actions only in the
   // node's log output, and not in the event history that the dashboard shows.
-  const isLogOnly = groups.host !== undefined;
-  return actionRoute(name, (call, args, options) =>
-    call.node.raft.runtime.server.runAction(call.caller, { action: name, args, isLogOnly }, () =>
-      action(args, options),
-    ),
-  );
+  const isLogOnly = groups.host !== undefined || action.loggedArguments !== undefined;
+  const act: Act = ({ caller }, args, options) => {
+    const audited = { action: name, args, loggedArgs: action.loggedArguments?.(args), isLogOnly };
+    return node.raft.runtime.server.runAction(caller, audited, () => action(args, options, caller));
+  };
+  return actionRoute(name, act, action);
 }
 
 /**
  * Runs an action and sends its response. A failure includes the error's details, such as the leader's address, because
  * the caller is an administrator.
  */
-async function serveAction(name: string, act: Act, call: OperationsCall): Promise<void> {
+async function serveAction(name: string, act: Act, rules: ActionRules, call: OperationsCall): Promise<void> {
   const { caller, allowActions, request, response } = call;
+  const { isReadOnly = false, bodyBytesMax = ACTION_BYTES_MAX } = rules;
   // Only browsers send an Origin header.
-  if (request.headers.origin !== undefined && !allowActions) {
+  if (request.headers.origin !== undefined && !allowActions && !isReadOnly) {
     const message = 'browsers have read-only access: start the nodes with allowActions, or use the command line';
     throw permissionDenied(caller.identity, name, message);
   }
   try {
-    respond(response, 200, JSON_TYPE, JSON.stringify(await runWithBody(act, call)));
+    respond(response, 200, JSON_TYPE, JSON.stringify(await runWithBody(act, call, bodyBytesMax)));
   } catch (error) {
     if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
       throw error;
@@ -157,9 +159,9 @@ function statusOfFailure(error: unknown): number {
 }
 
 /** The JSON body holds the action's request and an optional `timeoutMs`. A disconnect aborts the call. */
-async function runWithBody(act: Act, call: OperationsCall): Promise<object> {
+async function runWithBody(act: Act, call: OperationsCall, bytesMax: number): Promise<object> {
   const from = call.request;
-  const { timeoutMs, ...fields } = await readJsonObject(from);
+  const { timeoutMs, ...fields } = await readJsonObject(from, bytesMax);
   const disconnected = new AbortController();
   const options = {
     timeoutMs: is.validate(is.optional(is.number), timeoutMs, 'timeoutMs'),
@@ -174,13 +176,13 @@ async function runWithBody(act: Act, call: OperationsCall): Promise<object> {
   }
 }
 
-async function readJsonObject(from: IncomingMessage): Promise<Record<string, unknown>> {
+async function readJsonObject(from: IncomingMessage, bytesMax: number): Promise<Record<string, unknown>> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of from as AsyncIterable<Buffer>) {
     bytes += chunk.byteLength;
-    if (bytes > ACTION_BYTES_MAX) {
-      throw new ProtocolError(`the request body exceeds ${ACTION_BYTES_MAX} bytes`);
+    if (bytes > bytesMax) {
+      throw new ProtocolError(`the request body exceeds ${bytesMax} bytes`);
     }
     chunks.push(chunk);
   }

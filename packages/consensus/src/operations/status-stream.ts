@@ -41,6 +41,8 @@ export interface StatusUpdate extends NodeUpdate {
   readonly isTls: boolean;
   /** The names of the endpoints that packages have added below the prefix. */
   readonly endpoints?: readonly string[];
+  /** True if the node's application has declared tables. */
+  readonly hasTables?: true;
 }
 
 const INTERVAL_MS = 1000;
@@ -110,6 +112,7 @@ async function writeLines(
       role,
       isTls,
       endpoints: [...(extensions.current.groups.endpoints?.keys() ?? [])],
+      ...(extensions.current.actions?.has('listTables') === true && { hasTables: true }),
     };
     const isFlowing = response.write(`${JSON.stringify(update)}\n`);
     if (update.status.state === 'shutdown') {

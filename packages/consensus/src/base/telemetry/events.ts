@@ -27,7 +27,7 @@ export type NodeEvent =
       readonly action: string;
       readonly identity: Identity | null;
       /**
-       * Set if the event may contain the name of a group. Such an event is left out of the event history, which callers
+       * Set if the event may name a group or a row. Such an event is left out of the event history, which callers
        * with the role `monitor` can read.
        */
       readonly isLogOnly?: true;

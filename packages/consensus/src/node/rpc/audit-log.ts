@@ -10,7 +10,9 @@ export interface Action {
   readonly via: NodeId | null;
   readonly action: string;
   readonly args: object;
-  /** True to keep the events out of the event history, because they may name a group. Default false. */
+  /** What the events show in place of `args`. */
+  readonly loggedArgs?: object | undefined;
+  /** True to keep the events out of the event history, because they may name a group or a row. Default false. */
   readonly isLogOnly?: boolean;
 }
 
@@ -31,13 +33,14 @@ export class AuditLog {
   }
 
   /** Emits `action-requested`, runs the action, and emits `action-completed`. */
-  async run<T>({ identity, via, action, args, isLogOnly = false }: Action, work: () => Promise<T>): Promise<T> {
+  async run<T>(audited: Action, work: () => Promise<T>): Promise<T> {
+    const { identity, via, action, args, loggedArgs = args, isLogOnly = false } = audited;
     const route = via === null ? '' : ` through node ${via}`;
     const caller = `${identity.name} at ${identity.address}${route}`;
     const lengthMax = isLogOnly ? LOG_ONLY_LENGTH_MAX : ARGUMENTS_LENGTH_MAX;
     const fields = { action, identity, ...(isLogOnly && { isLogOnly }) };
     // Omit a member's metadata: it belongs to the application, and may contain secrets.
-    const call = `${action} ${JSON.stringify({ ...args, metadata: undefined }).slice(0, lengthMax)}`;
+    const call = `${action} ${JSON.stringify({ ...loggedArgs, metadata: undefined }).slice(0, lengthMax)}`;
     this.#events.emit({ type: 'action-requested', ...fields, message: `${caller} requested ${call}` });
     let result = 'OK';
     try {

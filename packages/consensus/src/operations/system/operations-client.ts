@@ -287,6 +287,12 @@ function connectionHint({ protocol }: URL, error: unknown): string {
 }
 
 function missingActionHint(path: string): string {
+  if (/Tables|Rows/.test(path)) {
+    return ': the node has no declared tables, or runs a release before 0.12. Use `query`, or `inspect --state`';
+  }
+  if (path.endsWith('callCommands')) {
+    return ': the node has no typed commands, or runs a release before 0.12';
+  }
   return /Timer|Effect|DeadLetter/.test(path) ? ': the node has no typed commands' : '';
 }
 
