@@ -305,7 +305,7 @@ for (const kind of ['tables', 'memory'] as const) {
     assert.deepEqual(repaired, { ...before, ...later });
     assert.equal(Object.values(repaired).filter(({ status }) => status !== PAID).length, 20);
     assert.equal(repaired['old-50'], undefined);
-    assert.equal(await commands.refund('old-3'), false);
+    assert.deepEqual(await commands.refund('old-3'), { ok: true, value: false });
     assert.equal(refunds.length, 20);
   });
 }

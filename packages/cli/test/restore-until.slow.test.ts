@@ -97,18 +97,18 @@ for (const kind of ['tables', 'memory'] as const) {
 
   test(`${kind}: a release with other results stops, and the right one then starts`, async (t) => {
     const { root, node, own, address, spare, start, restore, find } = await site(t, ordersApp(kind));
+    // The copy replaces the memberships in these entries, which must not change its checksum.
     const learner = await startNode({
       id: 2,
       address: spare,
-      peers: [own, spare],
-      clusterState: 'existing',
+      peers: [own],
+      join: true,
       directory: join(root, 'learner'),
       logger: SILENT,
       app: ordersApp(kind),
       config: { ...REAL_TIME_CONFIG, clusterName: 'production' },
     });
-    t.after(() => learner.shutdown());
-    await node.addLearner(2, spare);
+    await learner.shutdown();
     await node.removeNode(2);
     await node.commands.place('second');
     await node.raft.runtime.checksum(false);
