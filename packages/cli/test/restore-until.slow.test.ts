@@ -20,8 +20,8 @@ async function site(t: TestContext, app = ordersApp('memory'), config: PartialCo
   const root = temporaryDirectory();
   const [own = '', address = '', spare = ''] = await freeAddresses(3);
   const [log, file] = [join(root, 'production'), join(root, 'backup')];
-  const start = async (clusterName: string, at: string, release = app) => {
-    const options = { id: 1, address: at, peers: [at], logger: SILENT, app: release };
+  const start = async (clusterName: string, at: string, release = app, others = {}) => {
+    const options = { id: 1, address: at, peers: [at], logger: SILENT, app: release, ...others };
     const directory = join(root, clusterName);
     const node = await startNode({ ...options, directory, config: { ...REAL_TIME_CONFIG, ...config, clusterName } });
     t.after(() => node.shutdown());
@@ -78,7 +78,8 @@ for (const kind of ['tables', 'memory'] as const) {
     const afterRefund = (await find('refund')).logId.index + 1;
     const { identity, backup } = await restore(afterRefund);
     assert.ok(!identity.clusterId?.includes(String(backup.source.clusterId)));
-    const copy = await start(identity.clusterName, address);
+    // An operator may leave the original's settings in place.
+    const copy = await start(identity.clusterName, address, undefined, { peers: [own, address], join: true });
     await copy.commands.eraseSoon('first');
     await assert.rejects(copy.effects.resume(), /held permanently/);
     for (let count = 0; count < 20; count += 1) {
@@ -87,7 +88,7 @@ for (const kind of ['tables', 'memory'] as const) {
     assert.equal((await copy.queries.all())['first']?.status, 'refunded');
     assert.equal((await copy.effects.list()).length, 1);
     await node.commands.place('later');
-    assert.deepEqual([refunds, node.health().ready], [['first'], true]);
+    assert.deepEqual([refunds, node.health().ready, node.allMemberIds()], [['first'], true, [1]]);
 
     await assert.rejects(restore(afterRefund, { address: own }), /address of a member/);
     for (const options of [{ clusterName: undefined }, { clusterName: 'production' }, { effects: 'run' as const }]) {
@@ -96,7 +97,9 @@ for (const kind of ['tables', 'memory'] as const) {
   });
 
   test(`${kind}: a release with other results stops, and the right one then starts`, async (t) => {
-    const { root, node, own, address, spare, start, restore, find } = await site(t, ordersApp(kind));
+    const { root, node: founder, own, address, spare, start, restore, find } = await site(t, ordersApp(kind));
+    await founder.shutdown();
+    const node = await start('production', own, undefined, { clusterState: 'existing' });
     // The copy replaces the memberships in these entries, which must not change its checksum.
     const learner = await startNode({
       id: 2,
@@ -109,7 +112,7 @@ for (const kind of ['tables', 'memory'] as const) {
       config: { ...REAL_TIME_CONFIG, clusterName: 'production' },
     });
     await learner.shutdown();
-    await node.removeNode(2);
+    await node.removeMember(2);
     await node.commands.place('second');
     await node.raft.runtime.checksum(false);
     const all = await node.queries.all();
