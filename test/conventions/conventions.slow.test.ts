@@ -283,7 +283,8 @@ describe('the public API', () => {
       ...report.matchAll(/^export (?:abstract )?class (\w+) extends Error\b/gm),
     ]);
     // A duplicate is thrown inside a command, like an error of the application. Its caller gets `APPLY_FAILED`.
-    assert.deepEqual(bases.map(([, name]) => name).toSorted(), ['ConsensusError', 'DuplicateKeyError']);
+    // An effect throws an `EffectError` to the library.
+    assert.deepEqual(bases.map(([, name]) => name).toSorted(), ['ConsensusError', 'DuplicateKeyError', 'EffectError']);
   });
 
   test('names the limits among its options maxX', () => {

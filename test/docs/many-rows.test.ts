@@ -11,7 +11,9 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const folder = temporaryDirectory();
 symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
-const recipe = findCodeBlocks(readRepositoryFile('docs/reference/tables.md')).find(({ code }) => code.includes('BATCH')).code;
+const recipe = findCodeBlocks(readRepositoryFile('docs/reference/tables.md')).find(({ code }) =>
+  code.includes('BATCH'),
+).code;
 
 async function load(name: string, code: string) {
   writeFileSync(join(folder, `${name}.mts`), code);

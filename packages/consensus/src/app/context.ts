@@ -141,7 +141,15 @@ export class Context implements CommandContext {
     if (this.#registry.activeNameOf(handler, this.version) !== null) {
       const { afterMs } = when;
       const storesDelay = hasNewRules && repeat !== null && afterMs !== undefined;
-      this.#add({ key, timer: storesDelay ? { ...row, afterMs } : row, isAnchored: when.atMs !== undefined, keepsDueTime: hasNewRules }, input);
+      this.#add(
+        {
+          key,
+          timer: storesDelay ? { ...row, afterMs } : row,
+          isAnchored: when.atMs !== undefined,
+          keepsDueTime: hasNewRules,
+        },
+        input,
+      );
     }
   }
 

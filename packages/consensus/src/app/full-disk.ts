@@ -16,7 +16,13 @@ import { isRejection } from './result.ts';
 import { TIMERS, unpack } from './tables.ts';
 
 /** These only remove rows of the library, or change nothing. */
-const FREEING: ReadonlySet<SystemRequest['system']> = new Set(['cancel', 'discard', 'discard-pending', 'expire-keys', 'repeat']);
+const FREEING: ReadonlySet<SystemRequest['system']> = new Set([
+  'cancel',
+  'discard',
+  'discard-pending',
+  'expire-keys',
+  'repeat',
+]);
 
 /** A command that frees less has only shortened a number. */
 const FREED_BYTES_MIN = 16;

@@ -10,6 +10,9 @@ export const CLUSTER_VERSION_RECORD = 'cluster';
 /** The name of the record that stores the cluster's secret. */
 export const SECRET_RECORD = 'secret';
 
+/** The name of the record with the budget of changes. */
+export const BUDGET_RECORD = 'budget';
+
 /** The prefix of the `codecId` of a snapshot that has records. */
 export const SESSIONS_FORMAT = 'client-sessions/1+';
 

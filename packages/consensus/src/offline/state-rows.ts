@@ -5,7 +5,7 @@
 
 import { types } from 'node:util';
 import type { StateRecord } from '../base/ports/state-machine.ts';
-import { CLUSTER_VERSION_RECORD, SECRET_RECORD } from '../codec/snapshot-records.ts';
+import { BUDGET_RECORD, CLUSTER_VERSION_RECORD, SECRET_RECORD } from '../codec/snapshot-records.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import { ValueCodec } from '../data/msgpack-codec.ts';
 import { toTaggedJson } from '../data/tagged-json.ts';
@@ -88,7 +88,7 @@ export function* rowsOfValue(state: unknown): Generator<StateRow, void> {
  * secret is left out too, because people pass these rows around.
  */
 export function rowsOfRecord([name, bytes]: StateRecord): StateRow[] {
-  const isOmitted = name.includes('/') || name === CLUSTER_VERSION_RECORD || name === SECRET_RECORD;
+  const isOmitted = name.includes('/') || [CLUSTER_VERSION_RECORD, SECRET_RECORD, BUDGET_RECORD].includes(name);
   return isOmitted ? [] : [{ path: [{ record: name }], value: Buffer.from(bytes ?? []).toString('hex') }];
 }
 

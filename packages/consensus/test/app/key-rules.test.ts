@@ -17,7 +17,7 @@ const OLD_LIMITS = { retentionMs: DAY_MS, maxKeys: 100_000 };
 
 /** Opens a store and its room without a node. The test sets `log`, and the stores of one process share `clock`. */
 async function openReplica(limits: MemoryLimits = {}, clock: Clock = { nowMs: () => 0, wallMs: () => 0 }) {
-  const logic = { apply: () => undefined, validate: () => undefined, versions: undefined, migrations: undefined };
+  const logic = { apply: () => undefined, validate: () => undefined, versions: undefined, migrations: {} };
   const parts = { journal: new Journal(assert.fail), executor: Object({ runner: { quota: null } }) };
   const store = memoryStore(() => ({}), logic, { ...limits, clock, timers: systemTimers }, parts);
   // Safe: a state in memory does not read the identity.

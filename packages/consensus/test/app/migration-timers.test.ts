@@ -28,5 +28,11 @@ test('each timer fires once, also that of a second migration, and a cancelled on
   const cluster = await first.upgrade({ app });
   await cluster.advance(700_000);
   const { log, context } = await cluster.agreedState();
-  assert.deepEqual([log, Object.keys(context)], [['two', 'three', 'kept'], ['logId', 'timeMs', 'version', 'nonce']]);
+  assert.deepEqual(
+    [log, Object.keys(context)],
+    [
+      ['two', 'three', 'kept'],
+      ['logId', 'timeMs', 'version', 'nonce'],
+    ],
+  );
 });

@@ -36,7 +36,10 @@ test('the first calls of clients and of nodes wait for the version', async (t) =
   const { nodes, api } = await create(t, ['a', 'a', 'a']);
   await Promise.all(
     nodes.map((node) =>
-      node.raft.runtime.waiters.until(() => node.raft.runtime.group.core.isInCluster && node.leaderId() !== null, 20_000),
+      node.raft.runtime.waiters.until(
+        () => node.raft.runtime.group.core.isInCluster && node.leaderId() !== null,
+        20_000,
+      ),
     ),
   );
   const callers = [api, ...nodes];

@@ -49,7 +49,8 @@ export function lmdbApp<Commands, Queries>(
       migrations: Object.fromEntries(
         Object.entries(migrations).map(([version, migrate]) => [
           version,
-          (transaction: StateTransaction, context: ApplyContext) => migrate(transaction, context, () => new LmdbTransaction(transaction)),
+          (transaction: StateTransaction, context: ApplyContext) =>
+            migrate(transaction, context, () => new LmdbTransaction(transaction)),
         ]),
       ),
     });

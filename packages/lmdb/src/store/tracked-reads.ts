@@ -54,7 +54,13 @@ export class RecentChanges {
       return null;
     }
     if (this.#sorted?.since !== since) {
-      this.#sorted = { since, keys: this.#groups.slice(first).flatMap(({ keys }) => keys).sort() };
+      this.#sorted = {
+        since,
+        keys: this.#groups
+          .slice(first)
+          .flatMap(({ keys }) => keys)
+          .sort(),
+      };
     }
     return this.#sorted.keys;
   }

@@ -29,7 +29,9 @@ interface GivenOptions {
 }
 
 const OPTIONS = {
-  sinceVersion: required(rule<number>('an integer of at least 2', (value) => Number.isSafeInteger(value) && Number(value) >= 2)),
+  sinceVersion: required(
+    rule<number>('an integer of at least 2', (value) => Number.isSafeInteger(value) && Number(value) >= 2),
+  ),
   default: true,
   isRequired: rule<boolean>('a boolean', (value) => typeof value === 'boolean'),
 } as const;
@@ -37,12 +39,16 @@ const OPTIONS = {
 /** @throws TypeError if an argument of `field` is invalid */
 export function declareDefault(field: unknown, options: GivenOptions, taken: readonly string[]): DeclaredDefault {
   if (typeof field !== 'string' || field === '__proto__' || taken.includes(field)) {
-    throw new TypeError(`field needs a name that is not in the key, and has no default yet, not ${describeValue(field)}`);
+    throw new TypeError(
+      `field needs a name that is not in the key, and has no default yet, not ${describeValue(field)}`,
+    );
   }
   checkOptions('field', options, OPTIONS);
   const { sinceVersion, default: value, isRequired = false } = options;
   if (value !== null && typeof value !== 'string' && typeof value !== 'boolean' && !Number.isFinite(value)) {
-    throw new TypeError(`the default of '${field}' must be a string, a finite number, a boolean or null, not ${describeValue(value)}`);
+    throw new TypeError(
+      `the default of '${field}' must be a string, a finite number, a boolean or null, not ${describeValue(value)}`,
+    );
   }
   // The log has the value as JSON, which turns -0 into 0.
   return { field, value: value === 0 ? 0 : value, sinceVersion, isRequired };

@@ -101,7 +101,11 @@ export class Schema {
       indexes.set(index.id, index);
     }
     this.indexes = indexes;
-    this.defaults = sortedDefaults(all.flatMap(({ table, defaults }) => defaults.map(({ field, value, sinceVersion }) => ({ table, field, value, sinceVersion }))));
+    this.defaults = sortedDefaults(
+      all.flatMap(({ table, defaults }) =>
+        defaults.map(({ field, value, sinceVersion }) => ({ table, field, value, sinceVersion })),
+      ),
+    );
     this.undeclared = new Set(undeclared);
   }
 
@@ -145,10 +149,14 @@ function tableOf(name: string, declaration: object): DeclaredTable {
 /** @throws TypeError if a default would change the values of rows that the index already has */
 function defaultsIn(index: UnnamedIndex, all: readonly DeclaredDefault[]): Pick<IndexIdentity, 'defaults'> {
   const defaults = index.fields.map((name) => {
-    const found = all.find(({ field, value, sinceVersion }) => field === name && value !== null && sinceVersion < index.untilVersion);
+    const found = all.find(
+      ({ field, value, sinceVersion }) => field === name && value !== null && sinceVersion < index.untilVersion,
+    );
     if (found !== undefined && found.sinceVersion > index.sinceVersion) {
       const advice = `give it that untilVersion, and add another index with sinceVersion ${found.sinceVersion}`;
-      throw new TypeError(`the index '${index.name}' is older than the default of '${name}' in version ${found.sinceVersion}: ${advice}`);
+      throw new TypeError(
+        `the index '${index.name}' is older than the default of '${name}' in version ${found.sinceVersion}: ${advice}`,
+      );
     }
     return found?.value ?? null;
   });

@@ -197,7 +197,10 @@ test('a timer beyond the budget becomes a dead letter, which passes once the lim
     const start = command({ run: (_db, _input, { schedule }) => schedule('job', fill, undefined, { afterMs: 1 }) });
     return define({ commands: { start, fill }, queries: { count: query({ run: (db) => db.t.count() }) } });
   };
-  const cluster = await startTestCluster({ app: () => ({ instantiate: (host) => build().instantiate({ ...host, onUnhandled: undefined }) }), nodes: 1 });
+  const cluster = await startTestCluster({
+    app: () => ({ instantiate: (host) => build().instantiate({ ...host, onUnhandled: undefined }) }),
+    nodes: 1,
+  });
   t.after(() => cluster.close());
   await cluster.run(cluster.node(1).commands.start());
   await cluster.advance(2000);

@@ -24,13 +24,26 @@ function release(declaration: object, max = 2, min = 1) {
     copy: command({ run: (db, id: number) => db.copies.insert({ ...db.orders.get({ id }), id: db.copies.count() }) }),
   };
   const queries = {
-    all: query({ run: (db) => db.orders.range().map(({ currency }) => currency).toArray() }),
-    ids: query({ run: (db, currency: string | null) => db.orders.by.currency.page({ prefix: { currency }, limit: 9 }).items.map(({ id }) => id) }),
+    all: query({
+      run: (db) =>
+        db.orders
+          .range()
+          .map(({ currency }) => currency)
+          .toArray(),
+    }),
+    ids: query({
+      run: (db, currency: string | null) =>
+        db.orders.by.currency.page({ prefix: { currency }, limit: 9 }).items.map(({ id }) => id),
+    }),
   };
   return { app: define({ commands, queries, versions: { min, max } }) };
 }
 
-const ROWS = [{ id: 1, cents: 1 }, { id: 2, cents: 1, currency: 'USD' }, { id: 3, cents: 1, currency: null }];
+const ROWS = [
+  { id: 1, cents: 1 },
+  { id: 2, cents: 1, currency: 'USD' },
+  { id: 3, cents: 1, currency: null },
+];
 
 async function start(t: TestContext, rows: Order[] = ROWS) {
   let running = release(orders, 1);
@@ -58,11 +71,17 @@ test('a rolling upgrade adds the default to lookups, scans, writes and a new ind
   });
   const { commands, queries } = cluster.node(2);
   assert.deepEqual(await cluster.run(queries.all()), ['EUR', 'USD', null]);
-  assert.deepEqual((await cluster.run(commands.add([{ id: 4, cents: 1 }]))).value, [{ id: 4, cents: 1, currency: 'EUR' }]);
+  assert.deepEqual((await cluster.run(commands.add([{ id: 4, cents: 1 }]))).value, [
+    { id: 4, cents: 1, currency: 'EUR' },
+  ]);
   assert.equal((await cluster.run(commands.change({ id: 2, cents: 2, currency: undefined }))).value.currency, 'EUR');
   assert.deepEqual(await cluster.run(queries.ids('EUR')), [1, 2, 4]);
   await cluster.run(commands.change({ id: 1, cents: 1, currency: 'CHF' }));
-  assert.deepEqual(await cluster.run(Promise.all(['EUR', 'CHF', null].map((each) => queries.ids(each)))), [[2, 4], [1], [3]]);
+  assert.deepEqual(await cluster.run(Promise.all(['EUR', 'CHF', null].map((each) => queries.ids(each)))), [
+    [2, 4],
+    [1],
+    [3],
+  ]);
   await cluster.agreedState();
 });
 
@@ -96,7 +115,9 @@ test('a release that changes or forgets an active default does not start', async
   for (const declaration of [withDefault('USD'), orders]) {
     await assert.rejects(deploy(release(declaration), [3]), /does not declare the default "EUR" of 'orders.currency'/);
   }
-  const required = table<Required<Order>>().key('id').field('currency', { sinceVersion: 2, default: 'EUR', isRequired: true });
+  const required = table<Required<Order>>()
+    .key('id')
+    .field('currency', { sinceVersion: 2, default: 'EUR', isRequired: true });
   await deploy(release(required, 2, 2), [3]);
   assert.deepEqual(await cluster.run(cluster.node(3).queries.all()), ['EUR', 'USD', null]);
   assert.throws(() => release(required), /'orders.currency' is absent in version 1, which this release supports/);

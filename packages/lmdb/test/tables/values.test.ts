@@ -135,15 +135,22 @@ test('startsWith selects the texts that begin so, within the prefix and the boun
   const all = [1, '', 'a', 'a\0', 'a\0b', 'ab', 'aé', 'a😀', 'b'];
   await inCommand((db) => [1, 2].flatMap((tenant) => all.map((name) => db.names.insert({ tenant, name }))));
   inQuery((db) => {
-    const found = (selection: object) => Array.from(db.names.range({ prefix: { tenant: 1 }, ...selection }), ({ name }) => name);
+    const found = (selection: object) =>
+      Array.from(db.names.range({ prefix: { tenant: 1 }, ...selection }), ({ name }) => name);
     for (const startsWith of ['', 'a', 'a\0', 'aé', 'c', 'a'.repeat(3000)]) {
       const expected = all.filter((name) => typeof name === 'string' && name.startsWith(startsWith));
-      assert.deepEqual([found({ startsWith }), found({ startsWith, reverse: true })], [expected, expected.toReversed()]);
+      assert.deepEqual(
+        [found({ startsWith }), found({ startsWith, reverse: true })],
+        [expected, expected.toReversed()],
+      );
       assert.equal(db.names.by.name.count({ startsWith }), 2 * expected.length);
     }
     assert.deepEqual(found({ startsWith: 'a', from: 'ab', to: 'a😀' }), ['ab', 'aé']);
     assert.throws(() => found({ startsWith: 1 }), /startsWith is the beginning of its text/);
   });
   replica.clusterVersion = 7;
-  await assert.rejects(inCommand((db) => db.names.by.name.count({ startsWith: 'a' })), TypeError);
+  await assert.rejects(
+    inCommand((db) => db.names.by.name.count({ startsWith: 'a' })),
+    TypeError,
+  );
 });

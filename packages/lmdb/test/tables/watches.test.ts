@@ -46,7 +46,11 @@ for (const seed of [1, 2, 3]) {
     });
     let skippedCount = 0;
     for (let step = 0; step < 150; step += 1) {
-      const rows = Array.from({ length: 1 + below(2) }, () => ({ hall: below(4), seat: below(8), owner: `o${below(4)}` }));
+      const rows = Array.from({ length: 1 + below(2) }, () => ({
+        hall: below(4),
+        seat: below(8),
+        owner: `o${below(4)}`,
+      }));
       await inGroup(...rows.map((row) => (db) => write(db, row)));
       if (below(20) === 0) {
         await (below(2) === 0 ? replica.flush() : replica.restoreFrom(replica));
