@@ -49,6 +49,7 @@ const COMMANDS: Readonly<Record<string, readonly [args: string, output?: RegExp]
   verify: ['@/1'],
   backup: ['--to @/refused URL'],
   query: ['balance URL'],
+  call: ['withdraw URL'],
   restore: ['@/groups --to @/refused --id 1 --address a:1'],
   compare: ['@/1 @/2'],
   'recover-quorum': ['@/1 --id 1 --dry-run'],

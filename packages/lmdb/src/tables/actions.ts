@@ -9,7 +9,7 @@ import type { Selection } from './selection.ts';
 import type { Page } from './types.ts';
 
 /** Runs a query on the node. */
-export type ReadTablesOnNode = <T>(query: (database: object) => T, options: CallOptions) => Promise<T>;
+export type ReadTablesOnNode = <T>(query: (database: unknown) => T, options: CallOptions) => Promise<T>;
 
 interface Pages {
   page(selection: Selection): Page<object>;
@@ -39,11 +39,11 @@ export function tableActions(schema: Schema, read: ReadTablesOnNode): Map<string
   ]);
 }
 
-function tableIn(database: object, name: string): OpenTable {
-  return Reflect.get(database, name);
+function tableIn(database: unknown, name: string): OpenTable {
+  return Reflect.get(Object(database), name);
 }
 
-function describe(schema: Schema, database: object): TableDescription[] {
+function describe(schema: Schema, database: unknown): TableDescription[] {
   return Array.from(schema.tables.values(), ({ table, fields: key, indexes }) => ({
     name: table,
     key,
@@ -53,7 +53,7 @@ function describe(schema: Schema, database: object): TableDescription[] {
   }));
 }
 
-function pageOf(schema: Schema, database: object, args: Readonly<Record<string, unknown>>): Page<JsonValue> {
+function pageOf(schema: Schema, database: unknown, args: Readonly<Record<string, unknown>>): Page<JsonValue> {
   const { limit = PAGE_ROWS_MAX, cursor, ...selection } = args;
   if (typeof limit !== 'number' || !POSITIVE.accepts(limit)) {
     throw new RangeError(`limit must be ${POSITIVE.expected}, not ${describeValue(limit)}`);
