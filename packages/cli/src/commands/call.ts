@@ -10,6 +10,7 @@ import { type InputLine, parseLines } from '../call-file.ts';
 import { addConnectionOptions, ClusterClient } from '../cluster-client.ts';
 import { type Context, EXIT_CODES } from '../context.ts';
 import { formatCount, formatNumber, formatSize, formatTime } from '../format.ts';
+import { importLines, type Send, type Tally } from '../import-lines.ts';
 import { parsePositive, parseText, UsageError } from '../options.ts';
 import { parseArgument } from '../query-input.ts';
 
@@ -17,32 +18,12 @@ const HELP = `Prints the command's result as JSON, with the tags of inspect --st
 
 --each-line checks the whole file, calls the command with each line in order, and prints the lines that fail. Each line has an idempotency key from its content, so repeating the command with the whole file, even a corrected one, applies only the new lines. That lasts as long as the nodes keep the keys, and the command says until when. To apply the same lines again, pass another --idempotency-key.`;
 
-/** The limits of one request. A longer line is sent alone. */
-const BATCH_LINES = 500;
-const BATCH_BYTES = 256 * 1024;
-
-/** The failures that are the fault of one line. After any other, a repetition may succeed, and the import stops. */
-const LINE_FAILURES: readonly string[] = ['INVALID_REQUEST', 'APPLY_FAILED', 'PAYLOAD_TOO_LARGE', 'SERIALIZATION'];
-
 interface Options extends ConnectionOptions {
   readonly eachLine?: string;
   readonly idempotencyKey?: string;
   readonly keys: boolean;
   readonly stopOnError?: boolean;
   readonly timeoutMs?: number;
-}
-
-type Send = (calls: readonly { input: unknown; idempotencyKey: string | undefined }[]) => Promise<CallsResponse>;
-
-/** The result of an import, so far. */
-interface Tally {
-  readonly lineCount: number;
-  appliedCount: number;
-  /** The lines that an earlier run has applied. */
-  repeatedCount: number;
-  readonly failures: ({ readonly line: number } & CallOutcome)[];
-  /** Until when a repetition is safe; `null` without keys. */
-  keysKeptUntilMs: number | null;
 }
 
 export function addCallCommand(program: Command, context: Context): void {
@@ -134,7 +115,7 @@ async function callEachLine(context: Context, name: string, file: string, option
     keysKeptUntilMs: options.keys ? Date.now() + limits.keysKeptMs : null,
   };
   try {
-    await sendLines(context, lines, send, { tally, options });
+    await importLines(context, lines, { send, tally, keys: options.keys, stopOnError: options.stopOnError === true });
   } finally {
     context.stopProgress();
     context.note(summaryOf(tally));
@@ -153,57 +134,6 @@ function checkLimits(lines: readonly InputLine[], { maxKeys, inputBytesMax }: Ca
   if (keys && maxKeys !== null && lines.length > maxKeys) {
     const problem = `the application keeps ${formatCount(maxKeys, 'key')} (maxKeys), too few for ${formatCount(lines.length, 'line')}`;
     throw new Error(`${problem}: put more rows on each line, or pass --no-keys. No command was called`);
-  }
-}
-
-async function sendLines(
-  context: Context,
-  lines: readonly InputLine[],
-  send: Send,
-  { tally, options: { keys, stopOnError = false } }: { readonly tally: Tally; readonly options: Options },
-): Promise<void> {
-  let done = 0;
-  for (const batch of batchesOf(lines, stopOnError ? 1 : BATCH_LINES)) {
-    context.showProgress({ step: 'call', done, total: lines.length, unit: 'lines' });
-    const sentMs = Date.now();
-    const calls = batch.map(({ text, key }) => ({ input: JSON.parse(text), idempotencyKey: keys ? key : undefined }));
-    const { outcomes, keysKeptMs } = await send(calls);
-    done += batch.length;
-    tally.keysKeptUntilMs &&= Math.min(tally.keysKeptUntilMs, sentMs + keysKeptMs);
-    const failures = outcomes.flatMap((outcome, at) => (outcome.ok ? [] : { line: batch[at]?.line ?? 0, ...outcome }));
-    tally.appliedCount += outcomes.filter(({ ok, isRepeat }) => ok && !isRepeat).length;
-    tally.repeatedCount += outcomes.filter(({ ok, isRepeat }) => ok && isRepeat).length;
-    tally.failures.push(...failures);
-    if (failures.length > 0 && !context.json) {
-      context.stopProgress();
-      await context.printAndWait(failures.map((failure) => JSON.stringify(failure)));
-    }
-    for (const failed of failures) {
-      if ('failure' in failed && !LINE_FAILURES.includes(failed.failure.code)) {
-        throw new ResponseError(failed.failure.code, `line ${failed.line}: ${failed.failure.message}`);
-      }
-    }
-    if (stopOnError && failures.length > 0) {
-      return;
-    }
-  }
-}
-
-function* batchesOf(lines: readonly InputLine[], linesMax: number): Generator<readonly InputLine[], void> {
-  let batch: InputLine[] = [];
-  let bytes = 0;
-  for (const line of lines) {
-    const size = Buffer.byteLength(line.text);
-    const isFull = batch.length === linesMax || bytes + size > BATCH_BYTES;
-    if (isFull && batch.length > 0) {
-      yield batch;
-      [batch, bytes] = [[], 0];
-    }
-    batch.push(line);
-    bytes += size;
-  }
-  if (batch.length > 0) {
-    yield batch;
   }
 }
 
