@@ -285,7 +285,9 @@ for (const kind of ['tables', 'memory'] as const) {
     await nodes[1].raft.trigger().snapshot();
 
     const step = (position: number) => commandsOf(RECOVERY_PAGE, 2, 'Repairing a wrong request', position).join();
-    const [, index = ''] = /^ *([\d,]+) .*command: 'purge'/m.exec(await run(step(0))) ?? [];
+    const found = await run(step(0));
+    assert.match(found, /purged +\d+:1\d\d\n/, 'the backup has released the entries before it');
+    const [, index = ''] = /^ *([\d,]+) .*command: 'purge'/m.exec(found) ?? [];
     t.diagnostic(await run(step(1).replace('5127', index)));
     const options = { id: 1, address, peers: [address], authToken: TOKEN, logger: SILENT, app };
     const copy = await startNode({
