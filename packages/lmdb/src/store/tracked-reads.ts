@@ -130,9 +130,11 @@ function spanOf(key: RowKey): Span {
 }
 
 /** Returns spans with the same keys, which are sorted and do not overlap. */
-function merged(spans: Span[]): readonly Span[] {
+function merged(spans: readonly Span[]): readonly Span[] {
   const all: Span[] = [];
-  for (const span of spans.sort((a, b) => (a.from < b.from ? -1 : 1))) {
+  // A range may end before it begins, which would break the order of the ends.
+  const nonEmpty = spans.filter(({ from, to }) => from < to);
+  for (const span of nonEmpty.sort((a, b) => (a.from < b.from ? -1 : 1))) {
     const last = all.at(-1);
     if (last === undefined || last.to < span.from) {
       all.push(span);

@@ -117,3 +117,13 @@ test('on a node, a watch runs again for its own rows and for a new default, but 
   await deploy(3);
   await cluster.until(() => isDeepStrictEqual(latest[0].value, [{ hall: 1, seat: 1, owner: 'a', price: 5 }]));
 });
+
+test('a range that ends before it begins hides no other read', async (t) => {
+  const { replica, inCommand, inQuery } = await openInline(t, { seats });
+  await inCommand((db) => db.$table('raw').put(7, 'a'));
+  const reads = replica.machine.trackReads(() =>
+    inQuery((db) => [db.$table('raw').get(7), db.$table('raw').count({ from: 9, to: 1 })]),
+  );
+  await inCommand((db) => db.$table('raw').put(7, 'b'));
+  assert.ok(reads.isOutdated());
+});
