@@ -19,8 +19,12 @@ export function planRequestVersion(view: ClusterView, leader: Leader): VersionPl
   if (blockers.length > 0) {
     return { type: 'blocked', blockers };
   }
-  const awaitsUpgrade = leader.declaredUpTo(plan.version).length > 0 && leader.clusterVersion < AGREED_RULES_VERSION;
-  return awaitsUpgrade ? { type: 'none' } : plan;
+  return awaitsUpgrade(leader, plan.version) ? { type: 'none' } : plan;
+}
+
+/** True if the activation of `version` has declarations, which the previous release could not read in the log. */
+export function awaitsUpgrade(leader: Leader, version: number): boolean {
+  return leader.declaredUpTo(version).length > 0 && leader.clusterVersion < AGREED_RULES_VERSION;
 }
 
 function declaresSame({ report }: MemberView, leader: Leader, upTo: number): boolean {

@@ -12,6 +12,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { startReleases } from '../app/support.ts';
 import { addressOf, NodeCluster } from '../support/cluster.ts';
+import { withOldPeers } from '../support/cluster-versions.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { override } from '../support/override.ts';
 
@@ -220,6 +221,31 @@ test('the next leader completes a trial that has ended the term of its leader, d
   await cluster.whenMigrated();
   await cluster.run(Promise.all(writes));
   assert.deepEqual([await cluster.states(), migration.mock.callCount()], [thrice('2 a,migrated,b,b,b'), 6]);
+});
+
+test('the next leader completes no trial whose activation the previous release could not read', async (t) => {
+  const cluster = new Releases(t);
+  const wrap: Release['wrap'] = (network) => withOldPeers(network, new Set([1, 2, 3]));
+  await cluster.deploy({ wrap });
+  const members = new Map(cluster.ids.map((id) => [id, { addr: addressOf(id) }]));
+  await cluster.run(cluster.member(1).node.raft.initialize(members));
+  await cluster.write('a');
+  // The first leader acts like one of that release, which begins a trial whatever the members declare.
+  const declarations: { version: number; text: string }[] = [];
+  const migration = t.mock.fn<Migrate>((log) => {
+    if (migration.mock.callCount() === 2) {
+      declarations.push({ version: 2, text: 'an index' });
+      for (const node of cluster.nodes) {
+        node.raft.runtime.group.stepDown();
+      }
+    }
+    migrate(log);
+  });
+  await cluster.deploy({ migration, wrap, adapt: (machine) => override(machine, { declarations }) });
+  await cluster.time.until(() => declarations.length > 0);
+  await cluster.time.advance(10_000);
+  await cluster.write('b');
+  assert.deepEqual(await cluster.states(), thrice('1 a,b'));
 });
 
 test('writes continue if a member hangs in its trial', async (t) => {
