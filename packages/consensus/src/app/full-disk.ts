@@ -16,11 +16,11 @@ import { isRejection } from './result.ts';
 import { TIMERS, unpack } from './tables.ts';
 
 /** These only remove rows of the library, or change nothing. */
-const FREEING: ReadonlySet<SystemRequest['system']> = new Set([
+const FREEING: ReadonlySet<string> = new Set([
   'cancel',
   'discard',
   'discard-pending',
-  'expire-keys',
+  'expire-keys', 'clear-index',
   'repeat',
 ]);
 

@@ -7,6 +7,7 @@ import { ConsensusClient } from 'zlayer-consensus/client';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../test/support/until.ts';
 
 const { command, query, define } = appBuilder(() => ({ mark: 'none' }));
 const commands = { version: command({ run: (_state, _input: null, { version }) => version }) };
@@ -69,4 +70,26 @@ test('a migration with different results is not activated, and the cluster then 
   await waiters.until(() => health.isStated('MIGRATION_FAILED'), 20_000);
   const { message } = nodes[0].health().reasons.find(({ code }) => code === 'MIGRATION_FAILED');
   assert.match(message, /has another result on node .* than on node \d: .*or their states differed before/);
+});
+
+test('a cluster without requests is still new after a restart', async (t) => {
+  const peers = await freeAddresses(3);
+  const directories = peers.map(() => temporaryDirectory());
+  const config = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 1500 };
+  const open = async (id: number, max: number) => {
+    const app = define({ commands, queries, versions: { min: 1, max } });
+    const place = { id, address: peers[id - 1], peers, directory: directories[id - 1] };
+    const node = await createNode({ ...place, app, config, logger: SILENT_LOGGER });
+    t.after(() => node.shutdown());
+    node.ready.catch(() => undefined);
+    return node;
+  };
+  const first = await Promise.all([1, 2, 3].map((id) => open(id, 1)));
+  await Promise.all(first.map((node) => node.ready.then(() => node.raft.trigger().snapshot())));
+  await Promise.all(first.map((node) => node.shutdown()));
+  const nodes = await Promise.all([1, 2].map((id) => open(id, 2)));
+  const call = nodes[0].commands.version(null, { timeoutMs: 30_000 });
+  await until(() => nodes.some((node) => node.health().reasons.some(({ code }) => code === 'VERSION_BLOCKED')));
+  await open(3, 2);
+  assert.equal((await call).value, 2);
 });

@@ -25,8 +25,8 @@ describe('an on-disk state', () => {
     const { stateApplied, log } = await inspectStorage({ directory, openStateReader });
     assert.deepEqual(stateApplied, log.lastLogId);
     const report = await verifyStorage({ directory, openStateReader });
-    // The key, and the records with the cluster version and the secret.
-    assert.deepEqual([report.issues, report.stateRowCount], [[], 3]);
+    // The key, and the records with the cluster version, the secret and the budget.
+    assert.deepEqual([report.issues, report.stateRowCount], [[], 4]);
     assert.deepEqual(await contentOf(directory), content);
 
     await restoreBackup({ file, directory: restored, nodeId: 7, address: addressOf(7) });

@@ -17,6 +17,8 @@ const READS_MAX = 4096;
 /** The size of the keys that `RecentChanges` keeps, of which each counts with `keyBytes` more. A slower watch runs again. */
 const RECENT = Object.freeze({ bytesMax: 4 * 1024 * 1024, keyBytes: 48 });
 
+const VERSION_KEY = RECORDS + REQUEST_VERSION_RECORD;
+
 /** The keys in `[from, to)`. */
 interface Span {
   from: RowKey;
@@ -36,6 +38,12 @@ export class RecentChanges {
     const sizeBytes = keys.reduce<number>((sum, key) => sum + RECENT.keyBytes + key.length, RECENT.keyBytes);
     this.count += 1;
     this.#sorted = null;
+    // A query may ask its node for the active version, so an activation outdates all.
+    if (keys.includes(VERSION_KEY)) {
+      this.#groups.length = 0;
+      this.#sizeBytes = 0;
+      return;
+    }
     this.#groups.push({ keys, sizeBytes });
     this.#sizeBytes += sizeBytes;
     if (this.#sizeBytes > RECENT.bytesMax) {
@@ -69,8 +77,7 @@ export class RecentChanges {
 /** Passes on the reads of a query, and notes them. */
 export class ReadRecorder implements StateRows {
   readonly #rows: StateRows;
-  /** A query may ask its node for the active version. */
-  readonly #spans: Span[] = [spanOf(RECORDS + REQUEST_VERSION_RECORD)];
+  readonly #spans: Span[] = [];
   readonly #wholeTables = new Set<RowKey>();
 
   constructor(rows: StateRows) {

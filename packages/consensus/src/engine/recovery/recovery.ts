@@ -14,7 +14,7 @@ import { Slices } from '../../base/slices.ts';
 import { planRecovery, type RecoveryPlan, shouldRestore } from '../../base/storage/recovery-plan.ts';
 import { checkNewStore } from '../../base/storage/store-identity.ts';
 import { UNREADABLE, type Verdict } from '../../base/verdict.ts';
-import { bumpIndexIn } from '../../codec/session-bytes.ts';
+import { bumpIndexIn, hasRequests } from '../../codec/session-bytes.ts';
 import { decodeVerdict } from '../../codec/stored-verdict.ts';
 import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../../core/entry.ts';
 import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts';
@@ -111,6 +111,21 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
   return { identity, initial, formatVersion, verdict, onLateFailure };
 }
 
+/** A cluster that has had no request has only a few entries, of elections and members. */
+const NEW_LOG_MAX = Object.freeze({ entries: 1000, bytes: 1024 * 1024 });
+
+/** A loaded state does not say whether it has had requests, and a new cluster must still wait for its version. */
+async function recognizeNewCluster({ logStore, logState, stateMachine }: RecoveryDeps): Promise<void> {
+  const { changedIndex, version, versions, requiredVersion } = stateMachine;
+  const isShort = changedIndex > 0 && changedIndex <= NEW_LOG_MAX.entries && logState.lastPurged.index === 0;
+  if (isShort && version < versions.max && requiredVersion === undefined) {
+    const entries = await logStore.read(1, changedIndex + 1, NEW_LOG_MAX.bytes);
+    if (entries.some((entry) => lastIndexOf(entry) >= changedIndex) && !entries.some(hasRequests)) {
+      stateMachine.noteNoRequests();
+    }
+  }
+}
+
 /**
  * Recovers the opened stores and returns the core's initial state. Every entry that is known to be committed is
  * applied.
@@ -133,6 +148,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     check.onDifference(at, description, throwRefusal, { isRestore: true });
   }
   const replayed = await replay(deps, check, reporter);
+  await recognizeNewCluster(deps);
   let newestSnapshot = replayed.snapshot ?? deps.snapshot;
   let { lastPurged: purged, lastLogId: last } = logState;
   if (plan.bumpTo !== null) {
