@@ -40,7 +40,8 @@ export function tableActions(schema: Schema, read: ReadTablesOnNode): Map<string
 }
 
 function tableIn(database: unknown, name: string): OpenTable {
-  return Reflect.get(Object(database), name);
+  // Safe: the database has a table for each name in the schema.
+  return Object(database)[name] as OpenTable;
 }
 
 function describe(schema: Schema, database: unknown): TableDescription[] {
