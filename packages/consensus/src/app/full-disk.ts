@@ -20,7 +20,8 @@ const FREEING: ReadonlySet<string> = new Set([
   'cancel',
   'discard',
   'discard-pending',
-  'expire-keys', 'clear-index',
+  'expire-keys',
+  'clear-index',
   'repeat',
 ]);
 
