@@ -309,5 +309,11 @@ for (const kind of ['tables', 'memory'] as const) {
     assert.equal(repaired['old-50'], undefined);
     assert.deepEqual(await commands.refund('old-3'), { ok: true, value: false });
     assert.equal(refunds.length, 20);
+
+    // A job that runs again deletes the same rows.
+    await commands.purge();
+    assert.equal((await queries.all())['old-30'], undefined);
+    await run(step(4));
+    assert.deepEqual((await queries.all())['old-30'], before['old-30']);
   });
 }
