@@ -4,7 +4,7 @@ import { type CommandRow, type Interval, rowsOf, slownessOf, spanMsOf } from './
 import { formatCount, formatDuration, formatMs, formatRate, plural } from './format.ts';
 import { TableHead } from './table-head.tsx';
 
-const COLUMNS = ['Command', 'Recent mean', 'Per second', 'Calls', 'Rejected', 'Failed', 'Mean', 'Longest'];
+const COLUMNS = ['Command', 'Recent mean', 'Per second', 'Calls', 'Rejected', 'Failed', 'Refused', 'Mean', 'Longest'];
 
 interface CommandsProps {
   /** The status of the node whose counters are shown. */
@@ -13,7 +13,7 @@ interface CommandsProps {
   readonly isCurrent: boolean;
 }
 
-export function Commands({ status: { usage, nodeId, isCatalogue }, intervals, isCurrent }: CommandsProps) {
+export function Commands({ status: { usage, nodeId, isCatalogue, isStateFull }, intervals, isCurrent }: CommandsProps) {
   if (usage === undefined || usage.commands.length === 0) {
     return null;
   }
@@ -36,7 +36,7 @@ export function Commands({ status: { usage, nodeId, isCatalogue }, intervals, is
         <table class="members commands">
           <TableHead columns={COLUMNS} />
           {rows.map((row) => (
-            <Command key={row.key} row={row} slowestMs={slowestMs} />
+            <Command key={row.key} row={row} slowestMs={slowestMs} isStateFull={isStateFull} />
           ))}
         </table>
       </div>
@@ -48,8 +48,14 @@ export function Commands({ status: { usage, nodeId, isCatalogue }, intervals, is
   );
 }
 
-function Command({ row, slowestMs }: { readonly row: CommandRow; readonly slowestMs: number }) {
-  const { name, kind, calls, callCount, perSecond, recentMeanMs, meanMs, maxMs } = row;
+interface CommandProps {
+  readonly row: CommandRow;
+  readonly slowestMs: number;
+  readonly isStateFull: boolean;
+}
+
+function Command({ row, slowestMs, isStateFull }: CommandProps) {
+  const { name, kind, calls, callCount, refusedCount, perSecond, recentMeanMs, meanMs, maxMs } = row;
   const count = (value: number, level = '') => ({ text: formatCount(value), level: value === 0 ? 'quiet' : level });
   const figure = (value: number | null, format: (value: number) => string) =>
     value === null ? { text: '–', level: 'quiet' } : { text: format(value), level: '' };
@@ -59,6 +65,8 @@ function Command({ row, slowestMs }: { readonly row: CommandRow; readonly slowes
     count(callCount),
     count(calls.rejected),
     count(calls.failed, row.hasFailedRecently ? 'bad' : ''),
+    // A leader of the previous release does not count refusals.
+    refusedCount === undefined ? figure(null, formatCount) : count(refusedCount, isStateFull ? 'bad' : ''),
     figure(meanMs, formatMs),
     figure(meanMs === null ? null : maxMs, formatMs),
   ];

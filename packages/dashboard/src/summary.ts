@@ -187,6 +187,9 @@ function summarizeCluster(status: ClusterStatus): Summary {
   if (troubled.some(({ name }) => name === 'diverged' || name === 'split')) {
     return verdict('bad', 'Replicas differ', 'Stop any rollout, and see the messages below.');
   }
+  if (status.isStateFull) {
+    return verdict('bad', 'The state is full', 'Writes that grow the state are refused. See the messages below.');
+  }
   const voterCount = members.filter(({ role }) => role !== 'learner').length;
   const couldTolerateFailure = voterCount > 2;
   if (spare === 0 && couldTolerateFailure) {

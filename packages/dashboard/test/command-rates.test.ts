@@ -7,7 +7,14 @@ import { accumulate, type Watched } from '../src/watched.ts';
 import { updateOf } from './updates.ts';
 
 function used(name: string, ok: number, totalMs: number, calls: Partial<CommandUsage['calls']> = {}): CommandUsage {
-  return { name, kind: null, calls: { ok, rejected: 0, failed: 0, repeated: 0, ...calls }, totalMs, maxMs: 0 };
+  return {
+    name,
+    kind: null,
+    calls: { ok, rejected: 0, failed: 0, repeated: 0, ...calls },
+    refusedCount: 0,
+    totalMs,
+    maxMs: 0,
+  };
 }
 
 /** A line of a follower that has no status of a leader. */

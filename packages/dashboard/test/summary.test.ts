@@ -45,6 +45,12 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
     updateOf([{ code: 'BACKUP_FAILS' }, { code: 'BACKUP_FAILS' }, { code: 'BACKUP_FAILS' }]),
     /^risk Degraded: Nodes 1, 2 and 3 report BACKUP_FAILS\. Writes survive/,
   ],
+  ['a nearly full state', updateOf([{ code: 'STATE_NEARLY_FULL' }]), /^risk Degraded/],
+  [
+    'a full state',
+    updateOf([{ code: 'STATE_NEARLY_FULL' }], { isStateFull: true }),
+    /^bad The state is full: .*refused/,
+  ],
   ['a stalled log', updateOf([{}, {}, {}], { health: STALLED }), /^bad Writes are stalled/],
   ['pending timers and effects', withApp(99_000, 0, 0), /^good Healthy/],
   ['a late timer', withApp(70_000, 0, 0), /^risk Needs attention: A timer is 30 s late\./],

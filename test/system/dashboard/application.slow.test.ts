@@ -91,7 +91,7 @@ test('lists the commands with their outcomes, and keeps their rates when the nod
   await node.commands.pay(5, { idempotencyKey: 'first' });
   await Promise.allSettled([0, 0, -1].map((amount) => node.commands.pay(amount)));
   await until(async () => (await cell('Calls')) === '4');
-  assert.deepEqual([await cell('Rejected'), await cell('Failed')], ['2', '1']);
+  assert.deepEqual([await cell('Rejected'), await cell('Failed'), await cell('Refused')], ['2', '1', '0']);
   assert.match(await cell('Longest'), /^[\d.,]+ ms$/);
   assert.match(await commands.getByRole('rowheader').first().innerText(), /^pay/);
   await commands.getByText('0 watches on node 1 · 1 idempotency key').waitFor();

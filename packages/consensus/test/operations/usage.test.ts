@@ -53,7 +53,10 @@ for (const name of ['sell', 'scan'] as const) {
     const calls = { ok: 2, rejected: 1, failed: 1, repeated: 1 };
     for (const id of [1, 2, 3]) {
       const { totalMs = 0, maxMs = 0, ...others } = commandOf(cluster.node(id), name) ?? {};
-      assert.deepEqual([others, Math.round(totalMs), Math.round(maxMs)], [{ name, kind: null, calls }, 50, 40]);
+      assert.deepEqual(
+        [others, Math.round(totalMs), Math.round(maxMs)],
+        [{ name, kind: null, calls, refusedCount: 0 }, 50, 40],
+      );
       assert.equal(usageOf(cluster.node(id)).keyCount, 1);
     }
   });
