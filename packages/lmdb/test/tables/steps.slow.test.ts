@@ -136,6 +136,37 @@ test('a duplicate ends the attempt, whose entries are removed, and a later attem
   await checkIndex();
 });
 
+test('no node names a corrected duplicate during the next fill, and all name one that remains', async (t) => {
+  const twins = [7, 8].map((id) => ({ id: COUNT + id, mail: `m${id}`, age: 0 }));
+  const { cluster, deploy, reasonOf, untilFilling } = await start(t, [...some(COUNT), ...twins]);
+  const hasFailed = (id: number): boolean =>
+    cluster
+      .node(id)
+      .health()
+      .reasons.some(({ code }) => code === 'MIGRATION_FAILED');
+  const correct = async (rowId: number): Promise<void> => {
+    await cluster.until(() => cluster.ids.every(hasFailed));
+    await cluster.advance(5000);
+    assert.ok(cluster.ids.every(hasFailed));
+    await cluster.run(cluster.node(1).commands.remove(rowId));
+    await deploy(second);
+    await untilFilling();
+    await cluster.until(() => cluster.ids.every((id) => !cluster.node(id).raft.runtime.versionUpgrade.failure));
+    assert.notEqual(reasonOf('INDEX_FILLING'), undefined);
+    // The health follows at the next heartbeat, by which this short fill may have ended.
+    await cluster.until(() => !cluster.ids.some(hasFailed));
+  };
+  await deploy(second);
+  await correct(COUNT + 7);
+  await cluster.until(() => cluster.ids.every(hasFailed));
+  assert.match(reasonOf('MIGRATION_FAILED') ?? '', /the row 6008 cannot be indexed/);
+  await correct(COUNT + 8);
+  await cluster.until(() => {
+    assert.equal(reasonOf('MIGRATION_FAILED'), undefined);
+    return cluster.ids.every((id) => cluster.node(id).requestVersion() === 2);
+  });
+});
+
 test('the previous release starts in the middle of a fill, and removes the partial index', async (t) => {
   const { cluster, deploy, stored, untilFilling } = await start(t, some(COUNT));
   await deploy(second);
