@@ -164,6 +164,20 @@ function nameNodes(ids: readonly number[]): string {
   return ids.length > NAMED_MAX ? `${ids.length} nodes` : nameIds('Node', ids);
 }
 
+/** How long after its election a leader may be waiting for the voters' first confirmations. */
+const NEW_LEADER_MS = 3000;
+
+/** True if a new leader lacks a quorum only because it does not know the logs of the other voters yet. */
+function awaitsConfirmations({ members, leaderSinceMs, atMs }: ClusterStatus): boolean {
+  const voters = members.filter(({ role }) => role !== 'learner');
+  const expected = voters.filter(({ health, lag, isReachable, isReceivingSnapshot, isRecovering }) => {
+    const isUnconfirmed = health === 'lagging' && lag === null && !isReceivingSnapshot && !isRecovering;
+    return isReachable !== false && (health === 'healthy' || isUnconfirmed);
+  });
+  const isNew = leaderSinceMs !== null && atMs - leaderSinceMs < NEW_LEADER_MS;
+  return isNew && 2 * expected.length > voters.length;
+}
+
 function summarizeCluster(status: ClusterStatus): Summary {
   const { faultTolerance, members, health } = status;
   const troubled = members.map(stateOf).filter(({ phrase }) => phrase !== null);
@@ -174,6 +188,10 @@ function summarizeCluster(status: ClusterStatus): Summary {
     advice: [...findings, outlook].join(' '),
   });
   if ((faultTolerance ?? 0) < 0) {
+    if (awaitsConfirmations(status)) {
+      const advice = `Node ${status.nodeId} has just been elected, and waits for the voters to confirm its first entry.`;
+      return { level: 'unknown', title: 'New leader', advice };
+    }
     return verdict('bad', 'No quorum', 'Writes wait until a majority of the voters responds and has caught up.');
   }
   if (health.reasons.some(hasCode('LOG_STALLED'))) {

@@ -108,3 +108,16 @@ test("the counters are the leader's while it responds, and no rate compares thos
   );
   assert.equal(rateAfter([line, ledBy(1, 2, 96), ledBy(3, 3, 5000), ledBy(3, 5, 5001)]), 0.5);
 });
+
+test("the recent mean has none of the previous leader's times, and the rate keeps its calls", () => {
+  const line = (nodeId: number, seconds: number, count: number, totalMs: number) =>
+    lineAt(seconds, [used('pay', count, totalMs)], { nodeId, term: nodeId });
+  const lines = [line(1, 0, 0, 0), line(1, 1, 10, 900), line(2, 2, 10, 10), line(2, 3, 30, 50)];
+  const shownAfter = (count: number) =>
+    rowsAfter(lines.slice(0, count)).flatMap((row) => [row.recentMeanMs, row.perSecond]);
+  assert.deepEqual([2, 3, 4].map(shownAfter), [
+    [90, 10],
+    [null, 10],
+    [2, 15],
+  ]);
+});

@@ -8,6 +8,8 @@ import { type Member, updateOf } from './updates.ts';
 
 const HEALTHY = updateOf([{}, {}, {}]);
 const DEAD: Member = { health: 'unreachable', details: null };
+const UNCONFIRMED: Member = { health: 'lagging', lag: null, details: null };
+const ELECTED = { faultTolerance: -1, leaderSinceMs: 99_990 };
 const STALLED = { ready: false, reasons: [{ code: 'LOG_STALLED', message: '' }] } as const;
 
 const withApp = (nextTimerMs: number, failing: number, dead: number, nextTimerHasGrace = false): StatusUpdate =>
@@ -30,6 +32,22 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a dead voter', updateOf([{}, {}, DEAD], { faultTolerance: 0 }), /^risk At risk: Node 3 is not responding\./],
   ['a dead learner', updateOf([{}, {}, {}, { ...DEAD, role: 'learner' }]), /^risk Degraded: Node 4 .* of 1 voter/],
   ['two dead voters', updateOf([{}, DEAD, DEAD], { faultTolerance: -1 }), /^bad No quorum/],
+  ['a new leader', updateOf([{}, UNCONFIRMED, DEAD], ELECTED), /^unknown New leader: Node 1 has just been elected/],
+  [
+    'a new leader without voters',
+    updateOf([{}, DEAD, { ...UNCONFIRMED, isReachable: false }], ELECTED),
+    /^bad No quorum/,
+  ],
+  [
+    'a new leader that needs a snapshot sent',
+    updateOf([{}, DEAD, { ...UNCONFIRMED, isReceivingSnapshot: true }], ELECTED),
+    /^bad No quorum/,
+  ],
+  [
+    'a voter that never confirms',
+    updateOf([{}, UNCONFIRMED, DEAD], { ...ELECTED, leaderSinceMs: 90_000 }),
+    /^bad No quorum/,
+  ],
   [
     'a drained voter',
     updateOf([{}, {}, { isDrained: true, code: 'DRAINING' }], { faultTolerance: 0 }),
