@@ -64,7 +64,8 @@ export function completeCommand(site: Site, command: string, address?: string): 
 /** Says what the viewer lacks to run a command; `null` if nothing. */
 export function lackOf({ role }: Site, command: string): string | null {
   const [, words = 'status'] = /^zlayer-consensus (.*)/.exec(command) ?? [];
-  if (words.startsWith('status') || role === 'admin' || role === 'peer') {
+  const needsNothingMore = /^(status|inspect)/.test(words);
+  if (needsNothingMore || role === 'admin' || role === 'peer') {
     return null;
   }
   if (role === null) {

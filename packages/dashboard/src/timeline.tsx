@@ -1,6 +1,8 @@
 /** Recent events of the leader or of this node, newest first. */
 import { useState } from 'preact/hooks';
+import { adviceOfEvent } from './advice.ts';
 import { formatTime } from './format.ts';
+import { Prose } from './prose.tsx';
 import type { Watched } from './watched.ts';
 
 const WORDS = { debug: '', info: '', warn: 'Warning', error: 'Error' } as const;
@@ -35,7 +37,7 @@ export function Timeline({ watched }: { readonly watched: Watched }) {
             </time>
             <span>
               {WORDS[level] !== '' && <strong>{WORDS[level]} </strong>}
-              {message}
+              <Prose text={adviceOfEvent(message)} />
             </span>
           </li>
         ))}

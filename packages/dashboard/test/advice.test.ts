@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupsStatus } from 'zlayer-groups';
 import { fc } from '../../../test/support/fast-check.ts';
-import { adviceOf, literal, partsOf } from '../src/advice.ts';
+import { healthMessages, type Verdict } from '../../consensus/src/base/verdict.ts';
+import { adviceOf, adviceOfEvent, literal, partsOf } from '../src/advice.ts';
 import { summarizeGroups } from '../src/groups-summary.ts';
 import { describeUnreachable } from '../src/removal.ts';
+import { lackOf } from '../src/site.ts';
 import { summarize } from '../src/summary.ts';
 import { updateOf } from './updates.ts';
 
@@ -31,6 +33,29 @@ test('a health reason has a command only where no user can have put one', () => 
     { text: FORGED, isCommand: false },
     { text: 'zlayer-consensus timers list', isCommand: true },
   ]);
+});
+
+test('the messages about states that differ show their commands, also among the events', () => {
+  const command = 'zlayer-consensus replace-state';
+  const context = {
+    nodeId: 3,
+    members: [1, 2, 3],
+    command,
+    backupCommand: 'zlayer-consensus backup --url URL --force --to COPY',
+  };
+  for (const [code, standing] of [
+    ['STATE_DIVERGED', { type: 'fenced', reason: { type: 'unreadable' }, agreeing: [[1, 2]], source: null }],
+    ['STATES_DIFFER', { type: 'split', agreeing: [[1], [2]] }],
+  ] as const) {
+    // Safe: the messages read no other fields.
+    const message = healthMessages({ standing, origin: { type: 'own' } } as unknown as Verdict, context)[code] ?? '';
+    for (const advice of [adviceOf({ code, message }), adviceOfEvent(`${code}: ${message}`)]) {
+      assert.deepEqual([commandsIn(advice).length, textOf(advice).includes('`')], [4, false]);
+    }
+  }
+  assert.deepEqual(partsOf(adviceOfEvent(FORGED)), [{ text: FORGED, isCommand: false }]);
+  const site = { page: new URL('http://n1'), address: 'n1', isTls: false, hasToken: false, role: null };
+  assert.equal(lackOf(site, 'zlayer-consensus inspect --state COPY'), null);
 });
 
 test('the advice of the page quotes errors and names as they are', () => {

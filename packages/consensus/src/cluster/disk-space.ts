@@ -24,7 +24,7 @@ export interface DiskSpaceDeps {
 export class DiskSpace {
   /** Free space on the fuller of the two stores' disks; `null` while unknown. */
   freeBytes: number | null = null;
-  /** Space used by the log and the snapshots; `null` while unknown. */
+  /** Space used by the log, the snapshots and a durable state's files; `null` while unknown. */
   usedBytes: number | null = null;
   /** False if the last successful measurement found less than `minFreeDiskBytes` free, with the state's reusable space. */
   hasSpace = true;
@@ -52,17 +52,25 @@ export class DiskSpace {
   async #measure(): Promise<void> {
     const { clock } = this.#env;
     const { logStore, snapshotStore } = this.#deps;
+    const isUsedDue = clock.nowMs() >= this.#usedBytesDueMs;
+    // This comes before the first wait, during which a node that stops may close its state.
+    const stateBytes = isUsedDue ? this.#stateBytes() : undefined;
     const free = await Promise.all([logStore.freeBytes?.(), snapshotStore.freeBytes?.()]);
     const known = free.filter((bytes) => bytes !== undefined);
     this.freeBytes = known.length === 0 ? null : Math.min(...known);
     this.hasSpace = known.every((bytes) => this.#isEnough(bytes));
-    if (clock.nowMs() >= this.#usedBytesDueMs) {
+    if (isUsedDue) {
       this.#usedBytesDueMs = clock.nowMs() + USED_BYTES_INTERVAL_MS;
       const used = await Promise.all([logStore.usedBytes?.(), snapshotStore.usedBytes?.()]);
-      const sizes = used.filter((bytes) => bytes !== undefined);
+      const sizes = [...used, stateBytes].filter((bytes) => bytes !== undefined);
       this.usedBytes = sizes.length === 0 ? null : sizes.reduce((sum, bytes) => sum + bytes);
     }
     this.#hasFailed = false;
+  }
+
+  #stateBytes(): number | undefined {
+    const files = this.#deps.stateMachine?.inPlaceSnapshot;
+    return files && files.sizeBytes() + (files.reusableBytes?.() ?? 0);
   }
 
   #isEnough(freeBytes: number): boolean {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { Deadline } from '../../src/base/deadline.ts';
 import { NoSpaceError } from '../../src/base/errors.ts';
+import { DiskSpace } from '../../src/cluster/disk-space.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drain } from '../../src/node/methods/handover.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
@@ -132,6 +133,17 @@ test('reports used disk space ten seconds after the start', async () => {
   assert.equal(leader.runtime.metrics().usedDiskBytes, null);
   await time.advance(11_000);
   assert.equal(leader.runtime.metrics().usedDiskBytes, 7);
+});
+
+test("counts a durable state's files as used, with their free pages", async () => {
+  const { cluster } = await makeCluster();
+  const { runtime, logStore, snapshotStore } = cluster.node(1);
+  const inPlaceSnapshot = { flush: async () => undefined, sizeBytes: () => 500, reusableBytes: () => 30 };
+  const diskSpace = new DiskSpace(runtime.env, { logStore, snapshotStore, stateMachine: { inPlaceSnapshot } });
+  await cluster.time.advance(11_000);
+  diskSpace.tick();
+  await cluster.time.runTurns();
+  assert.equal(diskSpace.usedBytes, 537);
 });
 
 test('logs once, and reports free space as unknown, while the disk cannot be measured', async () => {

@@ -119,6 +119,19 @@ for (const seed of [1, 2, 3]) {
   });
 }
 
+test("the leader's events have the start and the end of a fill, and the activation", async (t) => {
+  const { cluster, deploy, untilActive } = await start(t, some(COUNT));
+  await deploy(second);
+  await untilActive();
+  const { history } = (await cluster.leader()).raft.runtime.registry;
+  assert.deepEqual(
+    history.flatMap(
+      ({ message }) => /^(INDEX_FILLING(:| is over)|activated request version \d)/.exec(message)?.[0] ?? [],
+    ),
+    ['INDEX_FILLING:', 'INDEX_FILLING is over', 'activated request version 2'],
+  );
+});
+
 test('a duplicate ends the attempt, whose entries are removed, and a later attempt succeeds', async (t) => {
   const twin = { id: COUNT, mail: 'm7', age: 0 };
   const { cluster, deploy, reasonOf, stored, untilActive, checkIndex } = await start(t, [...some(COUNT), twin]);

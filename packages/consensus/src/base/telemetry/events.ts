@@ -103,6 +103,8 @@ export type NodeEvent =
   | { readonly type: 'states-differ'; readonly at: LogId; readonly checksums: ReadonlyMap<NodeId, string> }
   /** A voter's wall clock is `aheadMs` ahead of the median (negative: behind). Emitted by the leader. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
+  /** This leader has activated a request version. The replica of a group does not emit this. */
+  | { readonly type: 'version-activated'; readonly version: number }
   /** An operation took `ms`. With `leader`, the leader is slower than its followers and transfers leadership. */
   | {
       readonly type: 'slow';

@@ -102,8 +102,8 @@ export interface RaftMetrics {
   /** The free space on the fullest of the node's disks; `null` if unknown, or if `minFreeDiskBytes` is 0. */
   readonly freeDiskBytes: number | null;
   /**
-   * The size of log and snapshots on disk, up to ten seconds old; `null` if unknown, if `minFreeDiskBytes` is 0, and
-   * right after startup.
+   * The size of log, snapshots and a state in LMDB on disk, up to ten seconds old; `null` if unknown, if
+   * `minFreeDiskBytes` is 0, and right after startup.
    */
   readonly usedDiskBytes: number | null;
   /** The timers and effects; `null` unless the node runs an application of `zlayer-consensus/app`. */
