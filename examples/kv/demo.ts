@@ -36,7 +36,10 @@ const cluster = new DemoCluster({ directory });
 try {
   print(`starting three nodes, ${directory === null ? 'all in memory' : `data in ${directory}`} ...`);
   const isNew = await cluster.form();
-  print(`dashboard: ${(await cluster.leader()).client.url}/raft/ui`);
+  // The leader is killed first, and in memory it does not come back. The last follower shows the failover.
+  const leader = await cluster.leader();
+  const observer = cluster.nodes.findLast(({ id }) => id !== leader.id) ?? leader;
+  print(`dashboard of node ${observer.id}: ${observer.client.url}/raft/ui`);
   if (isNew) await runSmoke();
   if (values.stay) await runUntilInterrupted();
 } catch (error) {

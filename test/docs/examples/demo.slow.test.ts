@@ -31,6 +31,11 @@ async function runToTheEnd(t: TestContext, args: readonly string[]): Promise<str
   return demo.stdout.trimEnd().split('\n');
 }
 
+function checkDashboardOutlivesLeader(lines: readonly string[]): void {
+  const idIn = (pattern: RegExp): string => pattern.exec(lines.join('\n'))?.[1] ?? assert.fail(String(pattern));
+  assert.notEqual(idIn(/^dashboard of node (\d)/m), idIn(/^kill -9 .*?node (\d)/m));
+}
+
 /** Interrupts the demo as Ctrl-C does. */
 async function interrupt(demo: NodeProcess): Promise<void> {
   assert.deepEqual(await demo.kill('SIGINT'), [0, null], demo.stderr);
@@ -40,6 +45,7 @@ test('the demo loses no acknowledged write when nodes are killed and restarted, 
   timeout: 120_000,
 }, async (t) => {
   const lines = await runToTheEnd(t, []);
+  checkDashboardOutlivesLeader(lines);
   const [directory = ''] = /(?<=data in )\S+/.exec(lines[0] ?? '') ?? [];
   assert.equal(lines.filter((line) => line.startsWith('kill -9 node')).length, 3);
   assert.equal(lines.filter((line) => /^node \d is back with its data/.test(line)).length, 3);
@@ -53,6 +59,7 @@ test('the demo in memory loses no acknowledged write when the leader is killed a
   timeout: 60_000,
 }, async (t) => {
   const lines = await runToTheEnd(t, ['--memory']);
+  checkDashboardOutlivesLeader(lines);
   assert.ok(lines.some((line) => /longest pause between two acknowledged writes was \d+ ms/.test(line)));
   assert.match(lines.at(-1) ?? '', /^ok: every acknowledged write is on every node/);
 });
