@@ -24,6 +24,12 @@ describe('the README', () => {
     assert.equal(third?.code, program);
   });
 
+  test("shows how to create a project, and the way to the crate's Quick Start, before its first section", () => {
+    const [firstScreen = ''] = readme.split('\n## ');
+    assert.match(firstScreen, /^npm run create -- /m);
+    assert.match(firstScreen, /\[Quick Start[^\]]*\]\(#the-api-of-the-rust-crate\)/);
+  });
+
   test('names only commands that the package has', () => {
     const commands = [...readme.matchAll(/npm (?:run )?(test|demo|bench|check|fix)\b/g)].flatMap(
       ([, name]) => name ?? [],
