@@ -31,7 +31,9 @@ describe('the examples in the documents', () => {
     const tests = globSync('*.test.ts', { cwd: `${root}examples/recipes` }).map(
       (name) => [`${root}${name}`, readRepositoryFile(`examples/recipes/${name}`)] as const,
     );
-    assert.deepEqual(problemsOf(new Map([...examples, ...tests])), []);
+    // No page shows this recipe.
+    const jobs = [`${root}jobs.ts`, readRepositoryFile('examples/recipes/jobs.ts')] as const;
+    assert.deepEqual(problemsOf(new Map([...examples, ...tests, jobs])), []);
   });
 
   test('of the README compile with the options that it names, and not without them', () => {

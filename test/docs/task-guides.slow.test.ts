@@ -3,16 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fileNameOf, findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
-const GUIDES = [
-  'leader-election',
-  'cron',
-  'heartbeats',
-  'paging',
-  'rate-limiter',
-  'idempotent-http-api',
-  'authorization',
-  'outbox',
-];
+const GUIDES = ['leader-election', 'cron', 'rate-limiter', 'idempotent-http-api', 'authorization', 'outbox'];
 
 for (const path of GUIDES.map((name) => `docs/guide/${name}.md`)) {
   describe(path, async () => {
@@ -22,3 +13,16 @@ for (const path of GUIDES.map((name) => `docs/guide/${name}.md`)) {
     await import(`../../${file.replace(/\.ts$/, '.test.ts')}`);
   });
 }
+
+describe('docs/reference/timers-and-effects.md', async () => {
+  test('shows examples/recipes/workers.ts', () => {
+    const shown = findCodeBlocks(readRepositoryFile('docs/reference/timers-and-effects.md'));
+    const workers = shown.find(({ code }) => fileNameOf(code) === 'workers.ts');
+    assert.equal(workers?.code, readRepositoryFile('examples/recipes/workers.ts'));
+  });
+  await import('../../examples/recipes/workers.test.ts');
+});
+
+describe('examples/recipes/jobs.ts', async () => {
+  await import('../../examples/recipes/jobs.test.ts');
+});
