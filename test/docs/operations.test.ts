@@ -34,11 +34,11 @@ while (!isReady()) await setImmediate();
 console.log(server.address().port);
 `;
 
-test('the restore and the replacement in running.md have the commands of the runbooks, which other tests run', () => {
+test('the backup and the replacement in running.md have the commands of the runbooks, which other tests run', () => {
   const runbooks = ['backups', 'membership'].map((page) => readRepositoryFile(`docs/operations/${page}.md`)).join();
   const shown = ['Backing up and restoring', 'Replacing a lost machine'].flatMap((title) => blocksOf('running', title));
   const commands = shown.join('').trim().split('\n');
-  assert.equal(commands.length, 5);
+  assert.equal(commands.length, 2);
   assert.deepEqual(
     commands.filter((command) => !runbooks.includes(`${command}\n`)),
     [],
