@@ -1,5 +1,5 @@
 /**
- * The compatibility suite: see docs/reference/platforms.md. With `COMPAT_ALL=1` it includes the heavy setups.
+ * The compatibility suite: see docs/internals/compatibility.md. With `COMPAT_ALL=1` it includes the heavy setups.
  * `COMPAT_TARBALLS` names a folder of tarballs to test instead of packing the repository.
  */
 import { mkdtempSync, rmSync } from 'node:fs';

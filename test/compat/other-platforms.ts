@@ -1,6 +1,6 @@
 /**
- * Runs fixtures/platform.mjs with the Node.js of other platforms, on Debian for x64. docs/reference/platforms.md lists
- * the system packages that this needs.
+ * Runs fixtures/platform.mjs with the Node.js of other platforms, on Debian for x64. docs/internals/compatibility.md
+ * lists the system packages that this needs.
  */
 import assert from 'node:assert/strict';
 import { freeAddressPrefix } from './programs.ts';
