@@ -17,7 +17,6 @@ interface Entry {
   reference: string;
 }
 
-// An index that a later release adds needs a sinceVersion, even if its table is new.
 const tables = {
   accounts: table<Account>().key('id').unique('email', ['email']),
   entries: table<Entry>().key('account', 'number'),
