@@ -60,6 +60,8 @@ test('no write is applied before the migration', async (t) => {
 test('a node that has missed an old request stops, and the steps can be repeated', async (t) => {
   const { inCents, startAll } = await createCluster(t);
   const [first, second, lagging] = await startAll(inEuros);
+  // A node without any request would wait for the version, and fail already in its start.
+  await first.commands.deposit(0, LIMIT);
   await stopWhenCaughtUp([lagging]);
   await first.commands.deposit(50, LIMIT);
   await stopWhenCaughtUp([first, second]);
