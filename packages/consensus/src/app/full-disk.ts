@@ -13,7 +13,7 @@ import { findKey } from './idempotency.ts';
 import type { Replica } from './replica.ts';
 import type { CommandRequest, SystemRequest } from './requests.ts';
 import { isRejection } from './result.ts';
-import { TIMERS, unpack } from './tables.ts';
+import { type AppTransaction, TIMERS, unpack } from './tables.ts';
 
 /** These only remove rows of the library, or change nothing. */
 const FREEING: ReadonlySet<string> = new Set([
@@ -57,13 +57,13 @@ function frees(replica: Replica, { command, input }: CommandRequest, timer: Comm
   const { handle, registry, executor, store } = replica;
   const logId = { term: handle.appliedLogId.term, index: handle.appliedLogId.index + 1 };
   const at = { logId, timeMs: handle.logTimeMs(), version: handle.requestVersion, nonce: 0 };
-  const context = new Context(
-    { registry, group: executor.group, clusterVersion: TIMER_RULES_CLUSTER_VERSION },
-    at,
-    timer,
-  );
+  let opened: AppTransaction | undefined;
+  const countWork = (key: string, given: unknown): void => opened?.countWork?.(key, given);
+  const rules = { registry, group: executor.group, clusterVersion: TIMER_RULES_CLUSTER_VERSION };
+  const context = new Context({ ...rules, transaction: { countWork } }, at, timer);
   let returned: unknown;
-  const run = (state: unknown): void => {
+  const run = (state: unknown, transaction?: AppTransaction): void => {
+    opened = transaction;
     const handler = registry.allCommands.get(command);
     returned = withoutCaller(() => runAtEntry(at, () => handler?.run(state, copyOfData(input), context)));
     assertSynchronous(returned, 'it is refused');

@@ -57,7 +57,7 @@ export function lmdbApp<Commands, Queries>(
     return {
       stateMachine: Object.assign(machine, { isValidateReadOnly: true }),
       readTables: (read) => machine.read((transaction) => read(new LmdbTables(transaction))),
-      rehearse: (run) => machine.rehearse(run),
+      rehearse: (run) => machine.rehearse((transaction) => run(transaction, new LmdbTransaction(transaction))),
     };
   });
 }

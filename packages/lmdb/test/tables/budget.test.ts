@@ -212,3 +212,25 @@ test('a timer beyond the budget becomes a dead letter, which passes once the lim
   await cluster.run(node.deadLetters.retry(letter.key));
   assert.equal(await cluster.run(node.queries.count()), 20);
 });
+
+test('the timers of a rehearsal count too', async (t) => {
+  let mostTimers = 0;
+  const { command, define } = tableBuilder(tables, { maxChangeBytes: 10_000 });
+  const flood = command({
+    run(_db, _input, { schedule }) {
+      for (let count = 1; count <= 1000; count += 1) {
+        schedule(`${count}`, flood, undefined, { afterMs: 1 });
+        mostTimers = Math.max(mostTimers, count);
+      }
+    },
+  });
+  const cluster = await startTestCluster({
+    app: define({ commands: { flood, nothing: command({ run: () => null }) } }),
+    nodes: 1,
+  });
+  t.after(() => cluster.close());
+  // The first request stores the budget.
+  await cluster.run(cluster.node(1).commands.nothing());
+  await assert.rejects(cluster.run(cluster.node(1).commands.flood()), { code: 'APPLY_FAILED' });
+  assert.equal(mostTimers, 6);
+});
