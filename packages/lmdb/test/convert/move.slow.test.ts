@@ -257,14 +257,12 @@ test("after kill -9 under writes, the refusal's remedy keeps every acknowledged 
   await assert.rejects(shop.convert(), /committed: start the nodes/);
   await assert.rejects(shop.convert(followers), new RegExp(`committed: add the directory of node ${leaderId}`));
 
-  // The last leader is permanently lost. The cron timer keeps adding requests while the others stop in turn.
+  // The last leader is permanently lost. The cron timer keeps adding requests until the others stop.
   await shop.start('memory-app', followers);
   const [survivor = 0] = followers;
   await shop.untilVersion(2, survivor);
   assert.equal(await shop.node(survivor).call('removeMember', leaderId), undefined);
-  for (const id of followers) {
-    await shop.node(id).stop();
-  }
+  await Promise.all(followers.map((id) => shop.node(id).stop()));
   await shop.restore(await shop.convert(followers), shop.directory('lmdb-app', 1));
   await shop.start('lmdb-app', [1]);
   assert.equal((await shop.node(1).call<Counts>('queries.all'))['writes'], 20);
