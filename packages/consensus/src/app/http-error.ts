@@ -19,7 +19,7 @@ export interface HttpError {
  * |---|---|
  * | the error of a query that has returned `reject` | that business error, with its own `code` |
  * | another `INVALID_REQUEST` | the `code`, a `message`, and the `issues` of a schema |
- * | a duplicate in a declared table | the code `DUPLICATE_KEY` |
+ * | a write that a table has refused | the code `DUPLICATE_KEY`, `INVALID_KEY` or `TOO_MANY_CHANGES` |
  * | another `ConsensusError` | its `code` and `retry`, because its message is for operators |
  * | another error with a status below 500, as web frameworks throw them | its `code` and `message` |
  * | anything else | the code `INTERNAL` |

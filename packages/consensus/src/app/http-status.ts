@@ -1,6 +1,6 @@
 /** The HTTP status for a result or an error. */
 
-import { ConsensusError, ERROR_CODES, type ErrorCode } from '../base/errors.ts';
+import { ConsensusError, ERROR_CODES, type ErrorCode, type ThrownError } from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
 
 /**
@@ -33,10 +33,9 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
   NO_SPACE: 507,
 };
 
-/** The statuses of the errors with which LMDB refuses a command's write. */
+/** The `code` and the `status` of each `RangeError` with which LMDB refuses a command's write. */
 const REFUSALS: ReadonlyMap<unknown, HttpStatus> = new Map([
   ['INVALID_KEY', 400],
-  ['DUPLICATE_KEY', 409],
   ['TOO_MANY_CHANGES', 413],
 ]);
 
@@ -66,7 +65,7 @@ const REFUSALS: ReadonlyMap<unknown, HttpStatus> = new Map([
  */
 export function httpStatus(outcome: unknown): HttpStatus {
   if (ConsensusError.is(outcome)) {
-    const refusal = outcome.code === 'APPLY_FAILED' ? REFUSALS.get(outcome.thrown.fields['code']) : undefined;
+    const refusal = outcome.code === 'APPLY_FAILED' ? statusOfRefusal(outcome.thrown) : undefined;
     if (refusal !== undefined) {
       return refusal;
     }
@@ -87,6 +86,18 @@ export function httpStatus(outcome: unknown): HttpStatus {
   }
   const wrapped = wrappedBy(outcome);
   return wrapped === null ? 500 : statusOf(wrapped);
+}
+
+/**
+ * Returns `undefined` for an error of the application. That may have the code of a refusal with another meaning, such as
+ * `INVALID_KEY` for a signing key, and is then a bug that must not be blamed on the caller.
+ */
+function statusOfRefusal({ name, fields }: ThrownError): HttpStatus | undefined {
+  if (fields['code'] === 'DUPLICATE_KEY') {
+    return 409;
+  }
+  const status = REFUSALS.get(fields['code']);
+  return name === 'RangeError' && fields['status'] === status ? status : undefined;
 }
 
 /** Also accepts a status that has no standard name, such as 499, because the application has chosen it. */

@@ -9,7 +9,7 @@ import {
   StoppedError,
   startAutopilot,
 } from 'zlayer-consensus';
-import { type AppLimits, appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
+import { type AppLimits, appBuilder, httpError, httpStatus, reject } from 'zlayer-consensus/app';
 import { operationsService } from 'zlayer-consensus/operations';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { z } from 'zod';
@@ -400,8 +400,8 @@ describe('an idempotency key', () => {
 });
 
 describe('httpStatus', () => {
-  const applyFailure = (fields: Record<string, string | number>) =>
-    new ApplyFailedError({ term: 1, index: 1 }, true, { name: 'Error', message: '', fields });
+  const applyFailure = (fields: Record<string, string | number>, name = 'Error') =>
+    new ApplyFailedError({ term: 1, index: 1 }, true, { name, message: '', fields });
 
   test('maps results, business errors and thrown errors', () => {
     const outcomes = [
@@ -429,6 +429,23 @@ describe('httpStatus', () => {
       outcomes.map(([outcome]) => httpStatus(outcome)),
       outcomes.map(([, status]) => status),
     );
+  });
+
+  test("blames the caller for a table's refusal, but not for an application's error with the same code", () => {
+    for (const [code, status] of [
+      ['INVALID_KEY', 400],
+      ['TOO_MANY_CHANGES', 413],
+    ] as const) {
+      const refusal = applyFailure({ code, status }, 'RangeError');
+      assert.deepEqual([httpStatus(refusal), httpError(refusal).error], [status, { code }]);
+      for (const own of [
+        applyFailure({ code }),
+        applyFailure({ code, status }),
+        applyFailure({ code }, 'RangeError'),
+      ]) {
+        assert.deepEqual([httpStatus(own), httpError(own).error.code], [500, 'APPLY_FAILED']);
+      }
+    }
   });
 
   test('returns 503 only if the request was not applied', () => {
