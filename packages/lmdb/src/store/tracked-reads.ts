@@ -7,12 +7,15 @@
 import type { TrackedReads } from 'zlayer-consensus/ports';
 import { firstNotBefore } from 'zlayer-consensus/toolkit';
 import type { Row } from '../rows/sorted-changes.ts';
-import { BEYOND, RECORDS, type RowKey, type RowRange } from '../rows/state-key.ts';
+import { RECORDS, type RowKey, type RowRange } from '../rows/state-key.ts';
 import { REQUEST_VERSION_RECORD } from '../rows/stored-versions.ts';
 import type { StateRows } from '../rows/transaction-scope.ts';
 
-/** Beyond this many reads, a query depends on the whole of each further table that it reads. */
-const READS_MAX = 4096;
+/**
+ * The size of the spans that one query records, of which each counts with `spanBytes` more. Its further reads share one
+ * span, from the lowest of their keys to the highest.
+ */
+const READS = Object.freeze({ bytesMax: 512 * 1024, spanBytes: 64 });
 
 /** The size of the keys that `RecentChanges` keeps, of which each counts with `keyBytes` more. A slower watch runs again. */
 const RECENT = Object.freeze({ bytesMax: 4 * 1024 * 1024, keyBytes: 48 });
@@ -78,7 +81,7 @@ export class RecentChanges {
 export class ReadRecorder implements StateRows {
   readonly #rows: StateRows;
   readonly #spans: Span[] = [];
-  readonly #wholeTables = new Set<RowKey>();
+  #sizeBytes = 0;
 
   constructor(rows: StateRows) {
     this.#rows = rows;
@@ -95,7 +98,7 @@ export class ReadRecorder implements StateRows {
   }
 
   *rows(range: RowRange, mayChange: boolean): Generator<Row, void> {
-    const span = this.#note({ from: range.from, to: range.to });
+    const span = { from: range.from, to: range.to };
     let last: RowKey | null = null;
     try {
       for (const row of Iterator.from(this.#rows.rows(range, mayChange))) {
@@ -107,13 +110,14 @@ export class ReadRecorder implements StateRows {
       if (last !== null) {
         Object.assign(span, range.isReverse ? { from: last } : { to: spanOf(last).to });
       }
+      // A transaction ends all its scans when it is closed.
+      this.#note(span);
     }
   }
 
   /** Call it after the query. @param isCurrent - Returns false once `changes` no longer belong to the state. */
   end(changes: RecentChanges, isCurrent: () => boolean): TrackedReads {
-    const tables = Array.from(this.#wholeTables, (from) => ({ from, to: from + BEYOND + BEYOND }));
-    const spans = merged([...this.#spans, ...tables]);
+    const spans = merged(this.#spans);
     let checkedCount = changes.count;
     return {
       isOutdated() {
@@ -127,14 +131,23 @@ export class ReadRecorder implements StateRows {
     };
   }
 
-  #note(span: Span): Span {
-    if (this.#spans.length < READS_MAX) {
-      this.#spans.push(span);
-    } else {
-      // Every range lies within one table, whose name ends at a NUL byte.
-      this.#wholeTables.add(span.from.slice(0, span.from.indexOf('\0') + 1));
+  #note(span: Span): void {
+    // A range may end before it begins, which would break the order of the ends.
+    if (span.from >= span.to) {
+      return;
     }
-    return span;
+    const shared = this.#sizeBytes > READS.bytesMax ? this.#spans.at(-1) : undefined;
+    if (shared === undefined) {
+      this.#spans.push(span);
+      this.#sizeBytes += READS.spanBytes + span.from.length + span.to.length;
+      return;
+    }
+    if (span.from < shared.from) {
+      shared.from = span.from;
+    }
+    if (span.to > shared.to) {
+      shared.to = span.to;
+    }
   }
 }
 
@@ -145,9 +158,7 @@ function spanOf(key: RowKey): Span {
 /** Returns spans with the same keys, which are sorted and do not overlap. */
 function merged(spans: readonly Span[]): readonly Span[] {
   const all: Span[] = [];
-  // A range may end before it begins, which would break the order of the ends.
-  const nonEmpty = spans.filter(({ from, to }) => from < to);
-  for (const span of nonEmpty.sort((a, b) => (a.from < b.from ? -1 : 1))) {
+  for (const span of spans.toSorted((a, b) => (a.from < b.from ? -1 : 1))) {
     const last = all.at(-1);
     if (last === undefined || last.to < span.from) {
       all.push(span);

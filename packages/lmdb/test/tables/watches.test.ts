@@ -69,7 +69,7 @@ for (const seed of [1, 2, 3]) {
   });
 }
 
-test('a scan depends only on the rows up to its last, and a query with very many reads on its tables', async (t) => {
+test('a scan depends only on the rows up to its last, and a query with very many reads on all of them', async (t) => {
   const { replica, inCommand, inQuery } = await openInline(t, { seats, others: seats });
   const add = (name: string, seat: number) => inCommand((db) => db[name].insert({ hall: 0, seat, owner: 'a' }));
   await add('seats', 5);
@@ -84,6 +84,36 @@ test('a scan depends only on the rows up to its last, and a query with very many
   await inCommand((db) => Array.from({ length: 3000 }, (_, at) => db.$table('raw').put(`${at}`.padEnd(1500), 0)));
   assert.ok(first.isOutdated(), 'the changes are forgotten');
 });
+
+for (const [name, read] of Object.entries({
+  lookups: (raw, key: string) => raw.get(key),
+  scans: (raw, key: string) => [...raw.range({ from: key.trimEnd(), limit: 1 })],
+})) {
+  test(`the ${name} of long keys are recorded up to a size, and the rest as one range`, async (t) => {
+    const { replica, inCommand, inQuery } = await openInline(t, { seats });
+    const keyOf = (number: number): string => `${10_000 + number}`.padEnd(1500);
+    const put = (...numbers: number[]) =>
+      inCommand((db) => numbers.forEach((at) => void db.$table('raw').put(keyOf(at), 0)));
+    const evenNumbers = Array.from({ length: 1000 }, (_, at) => 2 * at);
+    // The rest begins in the middle, so its range must grow in both directions.
+    const order = [...evenNumbers.slice(500), ...evenNumbers.slice(0, 500).reverse()];
+    await put(...evenNumbers);
+    const isOutdatedBy = async (number: number): Promise<boolean> => {
+      const reads = replica.machine.trackReads(() =>
+        inQuery((db) => order.forEach((at) => void read(db.$table('raw'), keyOf(at)))),
+      );
+      await put(number);
+      return reads.isOutdated();
+    };
+    const outdating: number[] = [];
+    for (const number of [0, 501, 1000, 1998, 1999]) {
+      if (await isOutdatedBy(number)) {
+        outdating.push(number);
+      }
+    }
+    assert.deepEqual(outdating, [0, 501, 1000, 1998]);
+  });
+}
 
 test('on a node, a watch runs again for its own rows and for a new default, but not for other rows', async (t) => {
   const runs: number[] = [];
