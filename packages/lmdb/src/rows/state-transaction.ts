@@ -234,10 +234,10 @@ export function rulesOf({ clusterVersion, changeBudget, reportMistake }: Command
   return { checkMistake, clusterVersion, budget, knownBytesMax: KNOWN_SHARE * budget, watchesHeap: false };
 }
 
-/** Returns the rules for a transaction that is never committed. */
-export function trialRulesOf(rows: StateRows): Rules {
+/** Returns the rules for a transaction that is never committed. Its budget is the stored one, up to `budgetMax`. */
+export function trialRulesOf(rows: StateRows, budgetMax: number): Rules {
   const clusterVersion = versionIn(rows.get(RECORDS + CLUSTER_VERSION_RECORD, false));
-  const budget = budgetIn(rows.get(RECORDS + BUDGET_RECORD, false));
+  const budget = Math.min(budgetIn(rows.get(RECORDS + BUDGET_RECORD, false)), budgetMax);
   return { ...QUERY_RULES, clusterVersion, budget, knownBytesMax: KNOWN_SHARE * budget };
 }
 

@@ -256,7 +256,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
 
   /** Calls `run` in a transaction that is never committed, and returns its changes. @internal */
   rehearse(run: (transaction: StateTransaction) => void): Rehearsed {
-    const changes = new TrialChanges(this.#checkUsable('rehearse').store.rows);
+    // The leader stores or lowers the budget only together with a request, and so after that request's rehearsal.
+    const changes = new TrialChanges(this.#checkUsable('rehearse').store.rows, this.maxChangeBytes);
     changes.run(run);
     return changes;
   }

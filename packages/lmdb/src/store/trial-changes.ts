@@ -14,10 +14,13 @@ import type { StateRows } from '../rows/transaction-scope.ts';
 /** Read its results before the state changes. */
 export class TrialChanges implements Rehearsed {
   readonly #rows: StateRows;
+  readonly #budgetMax: number;
   readonly #changes = new ChangeLayer();
 
-  constructor(rows: StateRows) {
+  /** @param budgetMax - Lowers the stored budget. A migration takes none, because all members must try it by the same rules. */
+  constructor(rows: StateRows, budgetMax: number = Number.POSITIVE_INFINITY) {
     this.#rows = rows;
+    this.#budgetMax = budgetMax;
   }
 
   get writes(): Rehearsed['writes'] {
@@ -33,7 +36,7 @@ export class TrialChanges implements Rehearsed {
 
   run<T>(write: (transaction: StateTransaction) => T): T {
     const changes = this.#changes;
-    return changes.atomically(() => runWrite(this.#rows, changes, write, trialRulesOf(this.#rows)));
+    return changes.atomically(() => runWrite(this.#rows, changes, write, trialRulesOf(this.#rows, this.#budgetMax)));
   }
 
   migrate(

@@ -213,7 +213,7 @@ test('a timer beyond the budget becomes a dead letter, which passes once the lim
   assert.equal(await cluster.run(node.queries.count()), 20);
 });
 
-test('the timers of a rehearsal count too', async (t) => {
+test('the timers of a rehearsal count too, also before the first request has stored the budget', async (t) => {
   let mostTimers = 0;
   const { command, define } = tableBuilder(tables, { maxChangeBytes: 10_000 });
   const flood = command({
@@ -225,12 +225,10 @@ test('the timers of a rehearsal count too', async (t) => {
     },
   });
   const cluster = await startTestCluster({
-    app: define({ commands: { flood, nothing: command({ run: () => null }) } }),
+    app: define({ commands: { flood } }),
     nodes: 1,
   });
   t.after(() => cluster.close());
-  // The first request stores the budget.
-  await cluster.run(cluster.node(1).commands.nothing());
   await assert.rejects(cluster.run(cluster.node(1).commands.flood()), { code: 'APPLY_FAILED' });
   assert.equal(mostTimers, 6);
 });
