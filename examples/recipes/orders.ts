@@ -1,5 +1,6 @@
 // orders.ts
-import { appBuilder, reject } from 'zlayer-consensus/app';
+import { reject } from 'zlayer-consensus/app';
+import { table, tableBuilder } from 'zlayer-consensus-lmdb';
 
 interface Order {
   readonly tenant: string;
@@ -9,24 +10,33 @@ interface Order {
 /** Calls a webhook or publishes to a broker, with `key` as the idempotency key. It throws if that fails. */
 type Publish = (order: Order, key: string, signal: AbortSignal) => Promise<void>;
 
-interface Tenant {
-  readonly orders: Map<string, 'placed' | 'announced' | 'failed'>;
-  /** The number of messages that are pending or dead letters. */
-  backlog: number;
-}
+const tables = {
+  orders: table<Order & { status: 'placed' | 'announced' | 'failed' }>().key('tenant', 'id'),
+  // The number of each tenant's messages that are pending or dead letters.
+  backlogs: table<{ tenant: string; count: number }>().key('tenant'),
+};
 
 export function ordersApp(publish: Publish, backlogMax = 10_000) {
-  const { command, effect, define } = appBuilder(() => new Map<string, Tenant>());
+  const { command, query, effect, define } = tableBuilder(tables);
   const announced = command({
-    run(tenants, { input }: { input: Order }) {
-      const tenant = tenants.get(input.tenant);
-      if (tenant === undefined) return;
-      tenant.orders.set(input.id, 'announced');
-      tenant.backlog -= 1;
+    run({ orders, backlogs }, { input }: { input: Order }) {
+      backlogs.update(input, (backlog) => {
+        backlog.count -= 1;
+      });
+      // `update` would throw if the order has been deleted meanwhile.
+      if (!orders.has(input)) return;
+      orders.update(input, (order) => {
+        order.status = 'announced';
+      });
     },
   });
   const failed = command({
-    run: (tenants, { input }: { input: Order }) => void tenants.get(input.tenant)?.orders.set(input.id, 'failed'),
+    run({ orders }, { input }: { input: Order }) {
+      if (!orders.has(input)) return;
+      orders.update(input, (order) => {
+        order.status = 'failed';
+      });
+    },
   });
   const announce = effect({
     run: (order: Order, { key, signal }) => publish(order, key, signal),
@@ -37,15 +47,21 @@ export function ordersApp(publish: Publish, backlogMax = 10_000) {
     onDead: failed,
   });
   const place = command({
-    run(tenants, order: Order, { emit }) {
-      const tenant = tenants.get(order.tenant) ?? { orders: new Map(), backlog: 0 };
-      if (tenant.orders.has(order.id)) return reject({ code: 'EXISTS', status: 409 });
-      if (tenant.backlog >= backlogMax) return reject({ code: 'BACKLOG_FULL', status: 429 });
-      tenant.orders.set(order.id, 'placed');
-      tenant.backlog += 1;
-      tenants.set(order.tenant, tenant);
-      return emit(announce, order);
+    run({ orders, backlogs }, { tenant, id }: Order, { emit }) {
+      if (orders.has({ tenant, id })) return reject({ code: 'EXISTS', status: 409 });
+      const { count } = backlogs.get({ tenant }) ?? backlogs.insert({ tenant, count: 0 });
+      if (count >= backlogMax) return reject({ code: 'BACKLOG_FULL', status: 429 });
+      orders.insert({ tenant, id, status: 'placed' });
+      backlogs.update({ tenant }, (backlog) => {
+        backlog.count += 1;
+      });
+      return emit(announce, { tenant, id });
     },
   });
-  return define({ commands: { place }, internalCommands: { announced, failed }, effects: { announce } });
+  return define({
+    commands: { place },
+    queries: { statusOf: query({ run: ({ orders }, order: Order) => orders.get(order)?.status }) },
+    internalCommands: { announced, failed },
+    effects: { announce },
+  });
 }

@@ -1,31 +1,32 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startNode } from 'zlayer-consensus';
-import { app, createApi } from './wallet.ts';
+import { startTestCluster } from 'zlayer-consensus-testing';
+import { app } from './wallet.ts';
 
-test('only permitted calls change the wallet, and each is in the audit trail once', async (t) => {
-  // One node in memory. `listen` does nothing, so it opens no port.
-  const unserved = { listen() {}, allowUnauthenticatedLoopback: true };
-  const node = await startNode({
-    id: 1,
-    address: '127.0.0.1:1',
-    peers: ['127.0.0.1:1'],
-    directory: null,
-    ...unserved,
-    app,
+test('only permitted calls change the wallet, and each is in the audit trail once', async () => {
+  await using cluster = await startTestCluster({ app });
+  const { commands, queries } = cluster.node(1);
+  const book = async (caller: string, key: string, cents: number) => {
+    const idempotencyKey = JSON.stringify([caller, key]);
+    const result = await cluster.run(commands.book({ caller, body: { cents } }, { idempotencyKey }));
+    return result.ok ? result.value : result.error.code;
+  };
+  const grant = (role: 'reader' | 'admin') =>
+    cluster.run(commands.grant({ caller: 'root', body: { user: 'ada', role } }));
+
+  assert.equal(await book('ada', 'a', 100), 'FORBIDDEN');
+  await assert.rejects(cluster.run(queries.cents('ada')), {
+    rejection: { code: 'FORBIDDEN', status: 403, needed: 'reader' },
   });
-  t.after(() => node.shutdown());
-  const api = createApi(node, ({ headers }) => String(headers['x-test-user']));
-  const book = (user: string, key: string, cents: number) =>
-    api.inject().post('/bookings').headers({ 'x-test-user': user, 'idempotency-key': key }).body({ cents });
-  const read = (user: string) => api.inject().get('/cents').headers({ 'x-test-user': user });
-
-  assert.equal((await book('ada', 'a', 100)).statusCode, 403);
-  assert.equal((await read('ada')).json().error.code, 'FORBIDDEN');
-  assert.equal((await book('root', 'a', 100)).json().value, 100);
-  assert.equal((await book('root', 'a', 100)).json().value, 100);
-  assert.equal((await book('root', 'b', -500)).json().error.code, 'OVERDRAWN');
-  await node.commands.grant({ caller: 'root', body: { user: 'ada', role: 'reader' } });
-  assert.equal((await read('ada')).json(), 100);
-  assert.equal((await node.queries.audit('root')).length, 2);
+  assert.equal(await book('root', 'a', 100), 100);
+  assert.equal(await book('root', 'a', 100), 100);
+  assert.equal(await book('root', 'b', -500), 'OVERDRAWN');
+  await grant('admin');
+  assert.equal(await book('ada', 'b', 5), 105);
+  await grant('reader');
+  assert.equal(await book('ada', 'c', 5), 'FORBIDDEN');
+  assert.equal(await cluster.run(queries.cents('ada')), 105);
+  const trail = (await cluster.run(queries.audit('root'))).map(({ caller, action }) => `${caller} ${action}`);
+  assert.deepEqual(trail, ['root grant', 'ada book', 'root grant', 'root book']);
+  await cluster.agreedState();
 });

@@ -1,92 +1,69 @@
 // wallet.ts
-import Fastify, { type FastifyRequest } from 'fastify';
-import {
-  type AppNode,
-  appBuilder,
-  type CommandContext,
-  httpError,
-  httpStatus,
-  isRejection,
-  reject,
-} from 'zlayer-consensus/app';
+import { type CommandContext, isRejection, reject } from 'zlayer-consensus/app';
+import { type Database, type ReadDatabase, table, tableBuilder } from 'zlayer-consensus-lmdb';
 import { z } from 'zod';
 
 type Role = 'reader' | 'admin';
-interface Wallet {
-  cents: number;
-  readonly roles: Map<string, Role>;
-  readonly audit: { atMs: number; caller: string; action: string; body: unknown }[];
-}
-const { command, query, define } = appBuilder(
-  (): Wallet => ({ cents: 0, roles: new Map([['root', 'admin']]), audit: [] }),
-);
+const tables = {
+  wallets: table<{ id: string; cents: number }>().key('id'),
+  roles: table<{ user: string; role: Role }>().key('user'),
+  audit: table<{ index: number; atMs: number; caller: string; action: string; body: unknown }>().key('index'),
+};
+const { command, query, define } = tableBuilder(tables);
 
-function admit(roles: ReadonlyMap<string, Role>, caller: string, needed: Role) {
-  const role = roles.get(caller);
+function admit(db: ReadDatabase<typeof tables>, caller: string, needed: Role) {
+  const role = db.roles.get({ user: caller })?.role;
   return role === needed || role === 'admin' ? role : reject({ code: 'FORBIDDEN', status: 403, needed });
 }
 
 function adminCommand<Input, Given, Result>(
   action: string,
   body: z.ZodType<Input, Given>,
-  run: (wallet: Wallet, body: Input, context: CommandContext) => Result,
+  run: (db: Database<typeof tables>, body: Input, context: CommandContext) => Result,
 ) {
   return command({
     input: z.object({ caller: z.string(), body }),
-    run(wallet, { caller, body }, context) {
-      const role = admit(wallet.roles, caller, 'admin');
+    run(db, { caller, body }, context) {
+      const role = admit(db, caller, 'admin');
       if (isRejection(role)) return role;
       // If `run` rejects, this entry is rolled back with its other changes.
-      wallet.audit.push({ atMs: context.timeMs, caller, action, body });
-      return run(wallet, body, context);
+      db.audit.insert({ index: context.logId.index, atMs: context.timeMs, caller, action, body });
+      return run(db, body, context);
     },
   });
 }
 
-function guardedQuery<Result>(needed: Role, run: (wallet: { cents: number; audit: readonly unknown[] }) => Result) {
+function guardedQuery<Result>(needed: Role, run: (db: ReadDatabase<typeof tables>) => Result) {
   return query({
-    run(wallet, caller: string) {
-      const role = admit(wallet.roles, caller, needed);
-      return isRejection(role) ? role : run(wallet);
+    run(db, caller: string) {
+      const role = admit(db, caller, needed);
+      return isRejection(role) ? role : run(db);
     },
   });
 }
 
-const book = adminCommand('book', z.object({ cents: z.int() }), (wallet, { cents }) => {
-  if (wallet.cents + cents < 0) return reject({ code: 'OVERDRAWN', status: 409 });
-  wallet.cents += cents;
-  return wallet.cents;
+const book = adminCommand('book', z.object({ cents: z.int() }), (db, { cents }) => {
+  const wallet = db.wallets.update({ id: 'main' }, (row) => {
+    row.cents += cents;
+  });
+  return wallet.cents < 0 ? reject({ code: 'OVERDRAWN', status: 409 }) : wallet.cents;
 });
-const grant = adminCommand(
-  'grant',
-  z.object({ user: z.string(), role: z.enum(['reader', 'admin']) }),
-  ({ roles }, body) => {
-    roles.set(body.user, body.role);
-  },
-);
+const grant = adminCommand('grant', z.object({ user: z.string(), role: z.enum(['reader', 'admin']) }), (db, body) => {
+  db.roles.delete({ user: body.user });
+  db.roles.insert(body);
+});
 export const app = define({
   commands: { book, grant },
   queries: {
-    cents: guardedQuery('reader', ({ cents }) => cents),
-    audit: guardedQuery('admin', ({ audit }) => audit.slice(-100)),
+    cents: guardedQuery('reader', (db) => db.wallets.get({ id: 'main' })?.cents),
+    audit: guardedQuery('admin', (db) => db.audit.page({ reverse: true, limit: 100 }).items),
+  },
+  // Tables begin empty. With `min: 2`, a new cluster takes no command before this migration has run.
+  versions: { min: 2, max: 2 },
+  migrations: {
+    2(db) {
+      db.roles.insert({ user: 'root', role: 'admin' });
+      db.wallets.insert({ id: 'main', cents: 0 });
+    },
   },
 });
-
-/** `authenticate` returns the caller's identity, or throws. */
-export function createApi(node: AppNode<typeof app>, authenticate: (request: FastifyRequest) => string) {
-  const http = Fastify().setErrorHandler((error, _request, reply) => {
-    const status = httpStatus(error);
-    if (status === 500) console.error(error);
-    return reply.code(status).send(httpError(error));
-  });
-  const key = { type: 'string', minLength: 1, maxLength: 100 };
-  const schema = { headers: { type: 'object', required: ['idempotency-key'], properties: { 'idempotency-key': key } } };
-  http.post<{ Body: { cents: number } }>('/bookings', { schema }, async (request, reply) => {
-    const caller = authenticate(request);
-    const idempotencyKey = JSON.stringify([caller, request.headers['idempotency-key']]);
-    const result = await node.commands.book({ caller, body: request.body }, { idempotencyKey });
-    return reply.code(httpStatus(result)).send(result);
-  });
-  http.get('/cents', (request) => node.queries.cents(authenticate(request)));
-  return http;
-}
