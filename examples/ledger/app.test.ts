@@ -21,6 +21,8 @@ test('a transfer that is retried after a failover moves the money once', async (
   const { items } = await cluster.run(second.queries.statement({ account: 'ada' }));
   const balances = items.map(({ balance }) => balance);
   assert.deepEqual(balances, [70, 100]);
+  await cluster.restart(first.nodeId);
+  await cluster.agreedState();
 });
 
 test('the deployed release can be upgraded to this one', async () => {
@@ -36,4 +38,5 @@ test('the deployed release can be upgraded to this one', async () => {
   const upgraded = await cluster.upgrade({ app }, (node) => cluster.run(node.commands.transfer(RENT)));
   const bob = await upgraded.run(upgraded.node(1).queries.accountOf(BOB.email));
   assert.equal(bob.cents, 120);
+  await upgraded.agreedState();
 });

@@ -33,6 +33,7 @@ http.get<{ Params: { account: string }; Querystring: { limit?: string; cursor?: 
   '/accounts/:account/entries',
   ({ params, query }) => node.queries.statement({ ...query, ...params }),
 );
+http.get('/leader', () => node.metrics().currentLeader);
 
 const starting = startNode({ ...settings.node, app });
 stopOnSignals(starting, { server: http.server });

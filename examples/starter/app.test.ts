@@ -13,6 +13,7 @@ test('a seat is sold once, even after a failover', async () => {
   const second = await cluster.leader();
   const result = await cluster.run(second.commands.book({ seat: 'A1', buyer: 'Bob' }));
   assert.deepEqual(result, { ok: false, error: { code: 'TAKEN', status: 409, owner: 'Ada' } });
+  await cluster.agreedState();
 });
 
 test('the deployed release can be upgraded to this one', async () => {
@@ -25,4 +26,5 @@ test('the deployed release can be upgraded to this one', async () => {
   );
   const seats = await upgraded.run(upgraded.node(1).queries.list());
   assert.deepEqual(seats, { A1: 'Ada', B1: 'Cleo', B2: 'Cleo', B3: 'Cleo' });
+  await upgraded.agreedState();
 });
