@@ -1,5 +1,5 @@
 /**
- * Follows both parts of the tutorial in one shell. It runs the `sh` blocks, compares their output with the `text` block that
+ * Follows the tutorial in one shell. It runs the `sh` blocks, compares their output with the `text` block that
  * follows, and applies the `diff` blocks. Only the leading digits of the ports are changed.
  */
 import assert from 'node:assert/strict';
@@ -9,8 +9,7 @@ import { freeAddressPrefix } from './programs.ts';
 import type { Project } from './project.ts';
 
 export async function checkTutorial(project: Project): Promise<void> {
-  const parts = ['docs/guide/tutorial.md', 'docs/guide/tutorial-operations.md'].map(readRepositoryFile);
-  const [creation, listing, ...steps] = findCodeBlocks(parts.join('\n'));
+  const [creation, listing, ...steps] = findCodeBlocks(readRepositoryFile('docs/guide/tutorial.md'));
   // The clone is already installed, and is shared with other tests, so the packages are not built again.
   assert.equal(creation?.code, 'npm ci\nnpm run create -- ../seats\ncd ../seats\n');
   await project.run(`npm --prefix ${ROOT} run create -- seats --tarballs ${project.tarballs}`);
@@ -19,8 +18,7 @@ export async function checkTutorial(project: Project): Promise<void> {
   assert.match(project.read('seats/.dockerignore'), /^\*\*\/\*\.key$/m);
   assert.match(project.read('seats/.gitignore'), /^\*\.backup\n\*\.partial$/m);
   assert.match(project.read('seats/.dockerignore'), /^\*\*\/\*\.backup$/m);
-  // The last step needs Kubernetes.
-  const [, chart] = /^helm install seats (\S+)/m.exec(steps.pop()?.code ?? '') ?? [];
+  const [, chart] = /^helm install \w+ (\S+)/m.exec(readRepositoryFile('docs/operations/running.md')) ?? [];
   assert.match(project.read(`seats/${chart}/Chart.yaml`), /name: zlayer/);
 
   const ports = { '800': await freeAddressPrefix(), '900': await freeAddressPrefix() };
@@ -32,12 +30,11 @@ export async function checkTutorial(project: Project): Promise<void> {
   const programs = {
     'app.ts': project.read('seats/app.ts'),
     'server.ts': project.read('seats/server.ts'),
-    'environment.ts': project.read('seats/environment.ts'),
   };
   const script = ['set -e', 'cd seats', "trap 'tail -n 20 node-*.log; kill -9 $(jobs -p) 2>/dev/null || true' EXIT"];
   for (const { language, code, line } of steps) {
     if (language === 'diff') {
-      const file = fileChangedBy(code);
+      const file = code.includes('http.') ? 'server.ts' : 'app.ts';
       programs[file] = withDiff(programs[file], withFreePorts(code));
       project.write(`edit-${line}`, programs[file]);
       script.push(`cp ../edit-${line} ${file}`);
@@ -51,13 +48,6 @@ export async function checkTutorial(project: Project): Promise<void> {
   const log = await project.run('bash tutorial.sh');
   compareOutputs(project, steps, log);
   await checkDailyLoop(project, { first: listing?.code ?? '', next: programs['app.ts'] }, withFreePorts('8001'));
-}
-
-function fileChangedBy(diff: string): 'app.ts' | 'server.ts' | 'environment.ts' {
-  if (diff.includes('authToken')) {
-    return 'environment.ts';
-  }
-  return diff.includes('http.') ? 'server.ts' : 'app.ts';
 }
 
 /** `npm run dev` keeps its data across saves, migrates before it serves, and explains the edits that it refuses. */

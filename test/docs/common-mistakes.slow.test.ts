@@ -52,13 +52,14 @@ interface Pair {
 
 /** In the order of the pages. */
 const PAIRS: readonly Pair[] = [
-  { title: 'a returned state is ignored', outcomes: [5, 0], observe: async (line, t) => (await call(t, line())).stock },
   {
     title: 'an async check always passes',
-    outcomes: [4, 5],
-    observe: async (line, t) => (await call(t, line({ isOpen: () => false, isOpenAsync: async () => false }))).stock,
+    outcomes: [true, false],
+    observe: async (line, t) =>
+      (await call(t, line({ isOpen: () => false, isOpenAsync: async () => false, post: () => 5 }))).ok,
   },
   { title: 'only reject rejects', outcomes: [true, false], observe: async (line, t) => (await call(t, line())).ok },
+  { title: 'a returned state is ignored', outcomes: [5, 0], observe: async (line, t) => (await call(t, line())).stock },
   {
     title: 'two states share a stored constant',
     outcomes: [2, 1],

@@ -10,10 +10,13 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 /** Its blocks are files that import each other. packages/coordination/test/guide.slow.test.ts compares and runs them. */
 const COORDINATION_GUIDE = 'docs/guide/coordination.md';
 
+/** Their blocks are parts of the ledger's project, in which tables.slow.test.ts compiles them. */
+const LEDGER_PAGES = /^docs\/guide\/(applications|timers-and-effects|testing|deploying)\.md$/;
+
 /** Every other TypeScript block in the documents, keyed by a virtual file path. Named blocks can import each other. */
 const examples = new Map(
   readDocuments()
-    .filter(({ path }) => path !== COORDINATION_GUIDE)
+    .filter(({ path }) => path !== COORDINATION_GUIDE && !LEDGER_PAGES.test(path))
     .flatMap(({ path, text }) =>
       findCodeBlocks(text)
         .filter(({ language }) => language === 'ts')
@@ -33,7 +36,10 @@ describe('the examples in the documents', () => {
     );
     // No page shows this recipe.
     const jobs = [`${root}jobs.ts`, readRepositoryFile('examples/recipes/jobs.ts')] as const;
-    assert.deepEqual(problemsOf(new Map([...examples, ...tests, jobs])), []);
+    // Blocks that import app.ts mean the ledger's, so the tutorial's gets another name.
+    const ledger = [`${root}app.ts`, readRepositoryFile('examples/ledger/app.ts')] as const;
+    const seats = [`${root}seats.ts`, examples.get(`${root}app.ts`) ?? assert.fail()] as const;
+    assert.deepEqual(problemsOf(new Map([...examples, ...tests, jobs, ledger, seats])), []);
   });
 
   test('of the README compile with the options that it names, and not without them', () => {

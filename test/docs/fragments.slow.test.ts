@@ -38,7 +38,7 @@ declare global {
   const Cron: typeof import('croner').Cron;
   const token: string, authToken: string, id: number;
   const app: any, body: any, client: any, headers: any, others: any, store: any, defineConfig: any, sendReport: any;
-  const deployedApp: any, myService: any, RESPONSE_ALREADY_SENT: any;
+  const myService: any, RESPONSE_ALREADY_SENT: any;
 }
 `;
 
@@ -53,8 +53,6 @@ const commands = scripts.flatMap((code) => code.replaceAll('\\\n', '').split(/\n
 test('the JavaScript fragments in the documents compile', () => {
   const fragments = blocks
     .filter(({ language, path }) => language === 'js' && !EXECUTED.test(path))
-    // `testing.test.ts` runs this test, beside the application that it imports.
-    .filter(({ code }) => !code.includes('an unpaid order is reminded'))
     // `common-mistakes.slow.test.ts` runs these pairs. Some of the wrong lines do not compile.
     .filter(({ code }) => !code.includes('; // wrong\n'))
     .map(({ path, line, code }) => [`${ROOT}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const);

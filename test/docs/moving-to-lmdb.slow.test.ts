@@ -103,23 +103,26 @@ test("the guide moves the tutorial's service to LMDB, and takes no data from a r
 test('the guide moves a cluster that has grown from one node, and was then restored', async (t) => {
   const setup = await createProject(t);
   const { project, run, environment } = setup;
-  const withToken = environment.replace(/directory: `data\/node-.*`/, "$&, authToken: { file: 'token.key' }");
-  const operations = findCodeBlocks(readRepositoryFile('docs/guide/tutorial-operations.md')).map(({ code }) => code);
-  const blockWith = (text: string): string => operations.find((code) => code.includes(text)) ?? assert.fail(text);
-  const addOthers = blockWith('zlayer-consensus add');
+  const operations = findCodeBlocks(readRepositoryFile('docs/operations/running.md')).map(({ code }) => code);
+  const commandWith = (text: string): string =>
+    operations.flatMap((code) => code.split('\n')).find((line) => line.includes(text)) ?? assert.fail(text);
+  const addOthers = `for id in 2 3; do
+    start $id
+    until curl -fs -o /dev/null 127.0.0.1:900$id/livez; do sleep 0.2; done
+    ${commandWith('add --id $id')}
+  done`;
   project.write(
     'environment.ts',
-    withToken.replace('peers, directory', 'peers: id === 1 ? peers.slice(0, 1) : peers, directory'),
+    environment.replace('peers, directory', 'peers: id === 1 ? peers.slice(0, 1) : peers, directory'),
   );
   await run([
-    blockWith('> token.key'),
     'start 1; until curl -fs 127.0.0.1:8001/seats; do sleep 0.2; done',
     FIRST_BOOKINGS,
     'kill "$(cat node-1.pid)"; wait',
   ]);
-  project.write('environment.ts', withToken);
+  project.write('environment.ts', environment);
   await run(['start 1; ready 1', addOthers, STOP]);
-  const restore = blockWith('zlayer-consensus restore').replace('../seats-old-data', 'seats-old-data');
-  await run([START, blockWith('zlayer-consensus backup'), restore, addOthers, LATER_BOOKINGS, STOP]);
+  const restore = [STOP, 'mv data old-data', commandWith('--to data/node-1'), 'start 1; ready 1'];
+  await run([START, commandWith('backup --to'), ...restore, addOthers, LATER_BOOKINGS, STOP]);
   await move(setup);
 });

@@ -14,27 +14,20 @@ const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const DEADLINE_MS = 60_000;
 
 const page = ['docs/guide/testing.md', 'docs/reference/testing.md'].map(readRepositoryFile).join('\n');
-const [reminders] = findCodeBlocks(readRepositoryFile('docs/guide/timers-and-effects.md'));
 const run = promisify(execFile);
 
 describe('the documentation of the test kit', () => {
-  for (const [name, call] of [
-    ['cluster', 'startTestCluster'],
-    ['timer', 'an unpaid order'],
-    ['SQLite', 'openDatabase'],
-  ] as const) {
-    test(`shows a ${name} test that passes`, async () => {
-      const [address = ''] = await freeAddresses(1);
-      const shown = findCodeBlocks(page).find((block) => block.code.includes(call))?.code ?? '';
-      const cwd = temporaryDirectory();
-      symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
-      writeFileSync(join(cwd, 'app.ts'), reminders?.code ?? '');
-      writeFileSync(join(cwd, 'shown.mts'), shown.replace('127.0.0.1:9100', address));
-      const options = { cwd, timeout: DEADLINE_MS, env: { ...process.env, NODE_TEST_CONTEXT: undefined } };
-      const { stdout } = await run(process.execPath, ['--conditions=zlayer-source', 'shown.mts'], options);
-      assert.match(stdout, /^[^\w]*pass 1$/m);
-    });
-  }
+  // tables.slow.test.ts runs the tests of the guide.
+  test('shows a SQLite test that passes', async () => {
+    const [address = ''] = await freeAddresses(1);
+    const shown = findCodeBlocks(page).find((block) => block.code.includes('openDatabase'))?.code ?? '';
+    const cwd = temporaryDirectory();
+    symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
+    writeFileSync(join(cwd, 'shown.mts'), shown.replace('127.0.0.1:9100', address));
+    const options = { cwd, timeout: DEADLINE_MS, env: { ...process.env, NODE_TEST_CONTEXT: undefined } };
+    const { stdout } = await run(process.execPath, ['--conditions=zlayer-source', 'shown.mts'], options);
+    assert.match(stdout, /^[^\w]*pass 1$/m);
+  });
 
   test('lists every call of a test cluster', () => {
     const listed = [...page.matchAll(/^\| (`.+?`) \| /gm)].flatMap(([, calls = '']) => calls.match(/\w+(?=\()/g) ?? []);
