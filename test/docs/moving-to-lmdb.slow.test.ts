@@ -7,6 +7,7 @@ import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddressPrefix } from '../compat/programs.ts';
 import { Project } from '../compat/project.ts';
 import { withDiff } from '../compat/tutorial.ts';
+import { FROM_SOURCE } from './ledger-reader.ts';
 import { fileNameOf, findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const tutorial = readRepositoryFile('docs/guide/tutorial.md');
@@ -42,7 +43,7 @@ async function createProject(t: TestContext) {
     const cleanUp = "trap 'tail -n 20 node-*.log; kill -9 $(jobs -p) 2>/dev/null || true' EXIT";
     const script = withFreePorts([cleanUp, ...SHELL_FUNCTIONS, ...steps].join('\n'));
     project.write('steps.sh', script.replaceAll('npx --no zlayer-consensus', cli));
-    return project.start('bash -e steps.sh', { NODE_OPTIONS: '--conditions=zlayer-source' }).succeeded();
+    return project.start('bash -e steps.sh', FROM_SOURCE).succeeded();
   };
   project.write('package.json', '{ "type": "module" }');
   symlinkSync(join(ROOT, 'node_modules'), join(project.folder, 'node_modules'));
