@@ -73,7 +73,9 @@ describe('the shell commands in the documents', () => {
       const [, script, workspace] = /npm run ([\w:-]+)(?: -w zlayer-(?:consensus-)?(\w+))?/.exec(command) ?? [];
       const manifest = workspace === undefined ? 'package.json' : `packages/${workspace}/package.json`;
       const files = command.match(/(?<= )(examples|packages)\/[\w./-]+/g) ?? [];
-      const lacksScript = script !== undefined && !(script in JSON.parse(readRepositoryFile(manifest)).scripts);
+      // `dev` is a script of the created projects.
+      const known = [...Object.keys(JSON.parse(readRepositoryFile(manifest)).scripts), 'dev'];
+      const lacksScript = script !== undefined && !known.includes(script);
       return lacksScript || !files.every((file) => existsSync(`${ROOT}${file}`));
     });
     assert.deepEqual(missing, []);
