@@ -10,10 +10,4 @@ rmSync(join(ROOT, GENERATED), { recursive: true, force: true });
 generateSourcePages();
 await generateApiReference();
 
-const helps = [...(await readHelpTexts()), ...readServerHelpTexts()].map(([name, text]) => {
-  const heading = name.includes(' ') ? `### ${name}` : `## Help of ${name}`;
-  // Each description gets one line below its flag, which the page wraps. Two columns would be too wide.
-  const stacked = text.replaceAll(/\n {12,}/g, ' ').replaceAll(/^( {2}\S.*?) {2,}/gm, '$1\n      ');
-  return [heading, '<div class="help">', `\`\`\`text\n${stacked.trimEnd()}\n\`\`\``, '</div>'].join('\n\n');
-});
-writeFileSync(join(ROOT, HELP_FILE), helps.join('\n\n'));
+writeFileSync(join(ROOT, HELP_FILE), JSON.stringify([...(await readHelpTexts()), ...readServerHelpTexts()]));

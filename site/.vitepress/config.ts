@@ -7,6 +7,7 @@ import { repositoryMarkdown } from '../src/markdown-plugin.ts';
 import { DOCUMENTS, GENERATED, pageOf, ROOT } from '../src/pages.ts';
 import { SEARCH } from '../src/search.ts';
 import { makeSidebar } from '../src/sidebar.ts';
+import { WRAPPED_LINES } from '../src/wrapped-lines.ts';
 
 const SITE = join(ROOT, 'site');
 const otherMarkdown = globSync('**/*.md', { cwd: ROOT, exclude: (name) => /(^|\/)(node_modules|dist)$/.test(name) });
@@ -49,7 +50,12 @@ export default defineConfig({
   metaChunk: true,
   // `buildEnd` checks all links. The documents also link to servers on the reader's machine.
   ignoreDeadLinks: 'localhostLinks',
-  markdown: { config: repositoryMarkdown, anchor: { slugify: anchorOf }, attrs: { disable: true } },
+  markdown: {
+    config: repositoryMarkdown,
+    anchor: { slugify: anchorOf },
+    attrs: { disable: true },
+    codeTransformers: [WRAPPED_LINES],
+  },
   themeConfig: {
     nav: [
       { text: 'Tutorial', link: '/guide/tutorial.html' },

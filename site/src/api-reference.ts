@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 // biome-ignore lint/correctness/noUndeclaredDependencies: the repository root installs it; see .npmrc.
 import { Application, Converter, ReflectionKind, TSConfigReader, TypeDocReader } from 'typedoc';
 import { readRepositoryFile } from '../../test/docs/markdown.ts';
+import { addDefinitions, addValues, linkNames } from './api-definitions.ts';
 import { DOCUMENTS, GENERATED, ROOT, urlOf } from './pages.ts';
 
 interface Manifest {
@@ -30,6 +31,7 @@ export async function generateApiReference(): Promise<void> {
     anchorPrefix: 'api-',
     useCodeBlocks: true,
     expandParameters: true,
+    expandObjects: true,
     parametersFormat: 'table',
     interfacePropertiesFormat: 'table',
     classPropertiesFormat: 'table',
@@ -49,8 +51,13 @@ export async function generateApiReference(): Promise<void> {
       reflection.name = names.get(file ?? '') ?? reflection.name;
     }
   });
+  app.converter.on(Converter.EVENT_END, linkNames);
+  app.converter.on(Converter.EVENT_END, addDefinitions);
   const project = await app.convert();
   if (project !== undefined) {
+    for (const [file, name] of names) {
+      await addValues(project.getChildByName([name]), file);
+    }
     await app.generateOutputs(project);
   }
   if (project === undefined || app.logger.hasErrors()) {

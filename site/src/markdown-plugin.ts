@@ -1,12 +1,13 @@
-/** Adapts Markdown that was written for GitHub: links between files, Mermaid diagrams and insertions. */
+/** Adapts Markdown that was written for GitHub: links between files, tables, pictures, diagrams and insertions. */
 import { relative } from 'node:path';
 import { renderMermaidSVG } from 'beautiful-mermaid';
 import type { MarkdownEnv, MarkdownRenderer } from 'vitepress';
 import { expandInsertions } from './insertions.ts';
 import { DOCUMENTS, GENERATED, pageOf, ROOT, targetOf, urlOf } from './pages.ts';
 
-/** What fits into each of that many columns, in a window of 1280 px. Six columns also take the outline's space. */
-const CHARACTERS_BY_COLUMN_COUNT = [0, 32, 32, 22, 16, 12, 20];
+/** What fits into each of that many columns, in a window of 1280 px. A table of still more columns scrolls. */
+const CHARACTERS_BY_COLUMN_COUNT = [0, 32, 32, 22, 16, 12];
+const CHARACTERS_MIN = 8;
 const DESCRIPTION_LENGTH_MIN = 60;
 
 export function repositoryMarkdown(markdown: MarkdownRenderer): void {
@@ -27,7 +28,11 @@ export function repositoryMarkdown(markdown: MarkdownRenderer): void {
     }
   });
   markdown.core.ruler.push('table-cells', ({ tokens }) => describeCells(tokens));
-  const { fence } = markdown.renderer.rules;
+  const { fence, image } = markdown.renderer.rules;
+  markdown.renderer.rules.image = (tokens, position, ...rest) => {
+    const html = image?.(tokens, position, ...rest) ?? '';
+    return tokens[position - 1]?.type === 'link_open' ? html : pictureOf(html);
+  };
   markdown.renderer.rules.fence = (tokens, position, ...rest) => {
     const token = tokens[position];
     return token?.info.trim() === 'mermaid' ? diagramOf(token.content) : (fence?.(tokens, position, ...rest) ?? '');
@@ -51,6 +56,11 @@ function describeCells(tokens: ReturnType<MarkdownRenderer['parse']>): void {
     } else if (token.type === 'td_open') {
       token.attrSet('data-title', titles[column] ?? '');
       token.attrSet('style', `--min-characters: ${minCharactersOf(text, titles.length)}`);
+      // The first column may name a row at length.
+      const isDescription = column > 0 && text.length > DESCRIPTION_LENGTH_MIN;
+      if (isDescription && titles.length >= CHARACTERS_BY_COLUMN_COUNT.length) {
+        token.attrSet('class', 'too-long');
+      }
       column += 1;
     }
   }
@@ -59,7 +69,7 @@ function describeCells(tokens: ReturnType<MarkdownRenderer['parse']>): void {
 /** A cell has room for its longest word, and a description for several words, but not for more than its share of a row. */
 function minCharactersOf(text: string, columnCount: number): number {
   const longestWord = Math.max(...text.split(/[\s<>(),]/).map(({ length }) => length));
-  const share = CHARACTERS_BY_COLUMN_COUNT[columnCount] ?? 0;
+  const share = CHARACTERS_BY_COLUMN_COUNT[columnCount] ?? CHARACTERS_MIN;
   return text.length > DESCRIPTION_LENGTH_MIN ? share : Math.min(longestWord, share);
 }
 
@@ -76,5 +86,10 @@ function fileOf({ path, realPath }: MarkdownEnv): string {
 function diagramOf(source: string): string {
   const svg = renderMermaidSVG(source, { bg: 'var(--vp-c-bg)', fg: 'var(--vp-c-text-1)', transparent: true });
   // The embedded style sheet loads a font from the internet and applies to the whole page. style.css replaces it.
-  return `<figure class="diagram" v-pre>${svg.replace(/<style>.*?<\/style>/s, '')}</figure>`;
+  return `<figure class="diagram" v-pre>${pictureOf(svg.replace(/<style>.*?<\/style>/s, ''))}</figure>`;
+}
+
+/** The theme's `pictures.ts` opens the content of this button. */
+function pictureOf(html: string): string {
+  return `<button class="picture" type="button" title="Show at full size">${html}</button>`;
 }

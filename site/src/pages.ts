@@ -9,8 +9,8 @@ export const ROOT: string = fileURLToPath(new URL('../../', import.meta.url));
 /** Where `generate.ts` writes its pages. Git ignores it. */
 export const GENERATED = 'site/generated';
 
-/** The help texts of the command line, as Markdown. They are inserted into a page, so the name must not end in `.md`. */
-export const HELP_FILE: string = `${GENERATED}/help.txt`;
+/** The help texts of the command lines, as pairs of a name and a text. */
+export const HELP_FILE: string = `${GENERATED}/help.json`;
 
 /** The Markdown files that are written by hand and shown on the site. */
 export const DOCUMENTS: readonly string[] = readDocuments().map(({ path }) => path.replaceAll('\\', '/'));

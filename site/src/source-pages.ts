@@ -36,10 +36,10 @@ function linkedFiles(document: string): readonly string[] {
   return targets.filter((path) => !/\.(png|svg)$/.test(path));
 }
 
-/** Without highlighting, which would slow down the build. */
+/** Without highlighting, which would slow down the build. A `text` block would be laid out as a program's output. */
 function listingOf(path: string): string {
   const fence = '`'.repeat(6);
-  return `${fence}text\n${readRepositoryFile(path).trimEnd()}\n${fence}`;
+  return `${fence}txt\n${readRepositoryFile(path).trimEnd()}\n${fence}`;
 }
 
 function write(path: string, body: string): void {

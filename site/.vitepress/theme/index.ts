@@ -1,6 +1,7 @@
-import type { Theme } from 'vitepress';
+import { inBrowser, type Theme } from 'vitepress';
 import DefaultTheme from 'vitepress/theme';
 import { defineAsyncComponent } from 'vue';
+import { openPicturesOnClick } from './pictures.ts';
 import './style.css';
 
 // biome-ignore lint/style/noDefaultExport: VitePress loads the default export.
@@ -10,5 +11,8 @@ export default {
     // Only the playground's page loads the algorithm.
     const load = async () => (await import('../../playground/view.tsx')).Playground;
     app.component('Playground', defineAsyncComponent(load));
+    if (inBrowser) {
+      openPicturesOnClick();
+    }
   },
 } satisfies Theme;
