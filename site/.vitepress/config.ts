@@ -12,6 +12,9 @@ import { WRAPPED_LINES } from '../src/wrapped-lines.ts';
 const SITE = join(ROOT, 'site');
 const otherMarkdown = globSync('**/*.md', { cwd: ROOT, exclude: (name) => /(^|\/)(node_modules|dist)$/.test(name) });
 
+/** The oldest browsers that have `:has()`, which style.css uses. Vite's default is older. */
+const BROWSERS = ['chrome111', 'edge111', 'firefox121', 'safari16.4'];
+
 /** The pages are outside this folder, so Vite would not find Vue from them. The server's bundle is inside it. */
 const VUE = /^vue(?=$|\/)/;
 const packagesOfSite: Plugin = {
@@ -74,8 +77,9 @@ export default defineConfig({
     // The alias for Vue bypasses its `exports`, so only the JSX runtime that has a folder can be imported.
     esbuild: { jsx: 'automatic', jsxImportSource: 'vue', jsxDev: false },
     plugins: [packagesOfSite, withoutWarnings],
+    optimizeDeps: { esbuildOptions: { target: BROWSERS } },
     // The search index and the larger API pages are loaded on demand.
-    build: { chunkSizeWarningLimit: 4000 },
+    build: { target: BROWSERS, chunkSizeWarningLimit: 4000 },
   },
   buildEnd({ outDir }) {
     const broken = findBrokenLinks(outDir);
