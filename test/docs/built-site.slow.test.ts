@@ -35,7 +35,7 @@ test('the types of the configuration lead to their fields and defaults', async (
   if (page === null) {
     return;
   }
-  await visit(page, 'api/zlayer-consensus/index.html');
+  await visit(page, 'api/zlayer-consensus.html');
   const entryOf = (name: string): Locator =>
     page.locator(
       `xpath=//h3[starts-with(., "${name} ")]/following-sibling::*[preceding-sibling::h3[1][starts-with(., "${name} ")]]`,
