@@ -283,7 +283,10 @@ export async function checkExpress(project: Project): Promise<void> {
   assert.deepEqual(await startAndSend({}), [{ id: 1, text: 'a' }]);
   await project.run('npx --no zlayer-sqlite verify data/1');
 
-  await project.installAsIn('packages/cli/README.md');
+  const hasLmdb = (): boolean => existsSync(join(project.folder, 'node_modules/zlayer-consensus-lmdb'));
+  await project.run(`npm install ${project.tarballs}/zlayer-consensus-cli-*.tgz`);
   assert.match(await project.run('npx --no zlayer-consensus help'), /inspect/);
-  assert.ok(!existsSync(join(project.folder, 'node_modules/zlayer-consensus-lmdb')));
+  assert.ok(!hasLmdb());
+  await project.installAsIn('packages/cli/README.md');
+  assert.ok(hasLmdb());
 }

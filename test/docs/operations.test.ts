@@ -45,6 +45,14 @@ test('the backup and the replacement in running.md have the commands of the runb
   );
 });
 
+test('each installation of the command line has the package that a recovery of declared tables needs', () => {
+  const installations = readRepositoryFile('packages/cli/README.md').match(/^npm install .*/gm) ?? assert.fail();
+  assert.deepEqual(
+    installations.filter((command) => !command.includes('PATH/TO/zlayer-consensus-lmdb-')),
+    [],
+  );
+});
+
 describe('docs/reference/node.md', () => {
   test('shows a graceful shutdown that completes requests in flight', async (t) => {
     const blocks = findCodeBlocks(readRepositoryFile('docs/reference/node.md'));
