@@ -11,14 +11,11 @@ import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { blocksOf, PROGRAM } from './site.ts';
+import { checkLedger, deposit, type LedgerApp, retryDeposits } from './ledger-app.ts';
+import { appSource, blocksOf, PROGRAM } from './site.ts';
 
 const IDS = [1, 2, 3];
-const APP = `
-import { appBuilder } from 'zlayer-consensus/app';
-const { command, define } = appBuilder(() => ({ visits: 0 }));
-const app = define({ commands: { visit: command({ run: (state) => ++state.visits }) } });
-`;
+const APP = appSource('tables');
 
 test('starts a cluster, secures it, backs it up, restores it and replaces a node', async (t) => {
   const folder = temporaryDirectory();
@@ -68,17 +65,20 @@ test('starts a cluster, secures it, backs it up, restores it and replaces a node
   assert.equal(await succeeds(status), false);
 
   const read = (name: string): string => readFileSync(join(machine(1), 'tls', name), 'utf8');
-  const visit = async (): Promise<unknown> => {
+  /** Checks that the ledger has the deposits of `names`, and adds one. */
+  const append = async (names: readonly string[], name: string): Promise<void> => {
     const tls = { ca: read('ca.pem'), cert: read('orders.pem'), key: read('orders.key') };
-    const client = new ConsensusClient({ endpoints: peers, tls });
-    const { commands } = client.app() as unknown as { commands: { visit(): Promise<unknown> } }; // `APP` has no types.
-    return commands.visit().finally(() => client.close());
+    await using client = new ConsensusClient({ endpoints: peers, tls });
+    const ledger = client.app<LedgerApp>();
+    await retryDeposits(ledger, names);
+    await deposit(ledger, name, names.length + 1);
+    await checkLedger(ledger, [...names, name]);
   };
   const tlsFlags = secureStatus.slice(secureStatus.indexOf('--url')).trim();
   const runWithTls = (script: string) => run(script.replaceAll(/--url \S+ --token-file \S+/g, tlsFlags));
-  assert.deepEqual(await visit(), { ok: true, value: 1 });
+  await append([], 'saved');
   await runWithTls(blocksOf('backups', 'Backing up').join(''));
-  assert.deepEqual(await visit(), { ok: true, value: 2 });
+  await append(['saved'], 'lost');
 
   const [restore = '', addNodes = ''] = blocksOf('backups', 'Restoring');
   await stop(secureNodes);
@@ -91,7 +91,7 @@ test('starts a cluster, secures it, backs it up, restores it and replaces a node
   const [, third] = await Promise.all([startEmpty(2), startEmpty(3)]);
   await runWithTls(addNodes);
   await until(() => succeeds(secureStatus));
-  assert.deepEqual(await visit(), { ok: true, value: 2 });
+  await append(['saved'], 'later');
 
   const [removeNode = '', addNode = ''] = blocksOf('membership', 'Replacing a node');
   await third.kill();
@@ -100,4 +100,5 @@ test('starts a cluster, secures it, backs it up, restores it and replaces a node
   await startEmpty(3);
   await runWithTls(addNode);
   await until(() => succeeds(secureStatus));
+  await append(['saved', 'later'], 'last');
 });

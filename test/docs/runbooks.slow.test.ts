@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { startNode } from 'zlayer-consensus';
-import { appBuilder } from 'zlayer-consensus/app';
+import { type App, appBuilder } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { GroupClient, startHost } from 'zlayer-groups';
 import { ordersApp, PAID } from '../../packages/cli/test/orders-app.ts';
@@ -16,6 +16,7 @@ import { freeAddresses } from '../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { checkLedger, deposit, type LedgerApp, ledgerApp, retryDeposits, STATE_KINDS } from './ledger-app.ts';
 import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts';
 
 const MAIN = fileURLToPath(new URL('../../packages/cli/src/main.ts', import.meta.url));
@@ -42,7 +43,6 @@ function accountsApp(fee: bigint, send: (name: string) => void) {
     backoffMs: 300_000,
   });
   const commands = {
-    open: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 0n }) }),
     deposit: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 400n - fee }) }),
     greet: command({ run: (_state, name: string, { emit }) => void emit(welcome, { name, at: new Date(0) }) }),
     audit: command({ run: (_state, name: string, { emit }) => void emit(report, name) }),
@@ -54,9 +54,11 @@ function accountsApp(fee: bigint, send: (name: string) => void) {
   });
 }
 
-async function startService(
+/** @param appOf Returns the release with which a node begins. */
+async function startService<View, Commands, Queries>(
   t: TestContext,
-  { badNodeIds = [] as number[], others = {} as object, send = (_name: string): void => undefined } = {},
+  appOf: (id: number) => App<View, Commands, Queries>,
+  config: object = {},
 ) {
   const folder = temporaryDirectory();
   const peers = await freeAddresses(3);
@@ -64,7 +66,7 @@ async function startService(
   const log = (_fields: unknown, message: string): void => void logged.push(message);
   writeFileSync(join(folder, 'token'), TOKEN);
   writeFileSync(join(folder, 'writer'), WRITER_TOKEN);
-  const start = async (id: number, fee = badNodeIds.includes(id) ? 1n : 0n) => {
+  const start = async (id: number, app = appOf(id)) => {
     const node = await startNode({
       id,
       address: peers[id - 1] ?? '',
@@ -72,10 +74,9 @@ async function startService(
       authToken: TOKEN,
       credentials: { writer: { role: 'write', token: WRITER_TOKEN } },
       logger: { debug: log, info: log, warn: log, error: log },
-      config: REAL_TIME_CONFIG,
-      app: accountsApp(fee, send),
+      config: { ...REAL_TIME_CONFIG, ...config },
+      app,
       peers,
-      ...others,
     });
     t.after(() => node.shutdown());
     return node;
@@ -100,14 +101,14 @@ function shellIn(folder: string, peers: readonly string[]) {
   };
 }
 
-/** Deposits into one new account after another. The returned function ends that, and resolves with the accounts. */
-function startLoad(t: TestContext, deposit: (name: string) => Promise<unknown>) {
+/** Deposits into one new account after another. The returned function ends that, and resolves with their names. */
+function startLoad(t: TestContext, write: (name: string, number: number) => Promise<unknown>) {
   const names: string[] = [];
   let isEnded = false;
   const loading = (async () => {
     while (!isEnded) {
       const name = `user-${names.length}`;
-      await deposit(name);
+      await write(name, names.length + 1);
       names.push(name);
       await setTimeout(100);
     }
@@ -115,7 +116,7 @@ function startLoad(t: TestContext, deposit: (name: string) => Promise<unknown>) 
   const end = async () => {
     isEnded = true;
     await loading;
-    return names.map((name) => [name, { balance: 400n }]);
+    return names;
   };
   t.after(() => end().catch(() => undefined));
   /** Resolves once three more deposits have succeeded. */
@@ -123,56 +124,65 @@ function startLoad(t: TestContext, deposit: (name: string) => Promise<unknown>) 
   return { progress, end };
 }
 
-test('finds the one row that a bad release has changed', async (t) => {
-  const { nodes, run } = await startService(t, { badNodeIds: [3] });
-  const [node, , bad] = nodes;
-  await Promise.all(Array.from({ length: 350 }, (_, number) => node.commands.open(`user-${number}`)));
-  await node.commands.deposit('user-17').catch((error) => assert.equal(error.code, 'INDETERMINATE'));
-  const reason = () => bad.health().reasons.find(({ code }) => code === 'STATE_DIVERGED');
-  await until(() => reason() !== undefined && node.health().ready && bad.metrics().state !== 'leader');
-  assert.match(reason()?.message ?? '', /backup --url URL --force.*inspect --state/);
+for (const kind of STATE_KINDS) {
+  test(`finds the one row that a bad release has changed (${kind})`, async (t) => {
+    const { nodes, start, run } = await startService(t, () => ledgerApp(kind));
+    const [node] = nodes;
+    await Promise.all(Array.from({ length: 350 }, (_, number) => node.commands.deposit(`user-${number}`)));
+    await nodes[2].ensureLinearizable();
+    await nodes[2].shutdown();
+    const bad = await start(3, ledgerApp(kind, 1n));
+    await node.commands
+      .deposit('user-17', { idempotencyKey: 'second' })
+      .catch((error) => assert.equal(error.code, 'INDETERMINATE'));
+    const reason = () => bad.health().reasons.find(({ code }) => code === 'STATE_DIVERGED');
+    await until(() => reason() !== undefined && node.health().ready && bad.metrics().state !== 'leader');
+    assert.match(reason()?.message ?? '', /backup --url URL --force.*inspect --state/);
 
-  const commands = commandsOf(DIVERGENCE_PAGE, 2, 'Looking at a fenced state');
-  const ofFenced = commands[1] ?? '';
-  assert.match(await run(ofFenced.replace(' --force', ''), 1), /node 3 is not ready: .*\(--force/);
-  for (const command of commands.slice(0, -1)) {
-    await run(command);
-  }
-  const differences = (await run(commands.at(-1) ?? '', 1)).split('\n').filter((line) => line.includes('"path"'));
-  assert.deepEqual(differences, [
-    '< {"path":["state","accounts",{"key":"user-17"}],"value":{"balance":{"$bigint":"400"}}}',
-    '> {"path":["state","accounts",{"key":"user-17"}],"value":{"balance":{"$bigint":"399"}}}',
-  ]);
-});
+    const commands = commandsOf(DIVERGENCE_PAGE, 2, 'Looking at a fenced state');
+    const ofFenced = commands[1] ?? '';
+    assert.match(await run(ofFenced.replace(' --force', ''), 1), /node 3 is not ready: .*\(--force/);
+    for (const command of commands.slice(0, -1)) {
+      await run(command);
+    }
+    const differences = (await run(commands.at(-1) ?? '', 1)).split('\n').filter((line) => line.includes('"path"'));
+    const path = `[${kind === 'memory' ? '"state",' : ''}"accounts",{"key":"user-17"}]`;
+    assert.deepEqual(differences, [
+      `< {"path":${path},"value":{"balance":{"$bigint":"800"},"name":"user-17"}}`,
+      `> {"path":${path},"value":{"balance":{"$bigint":"799"},"name":"user-17"}}`,
+    ]);
+  });
 
-test('rolls back a wrong majority of nodes under load, and no write fails', async (t) => {
-  const { nodes, start, peers, run } = await startService(t, { badNodeIds: [1, 2] });
-  const client = new ConsensusClient({ endpoints: peers, authToken: TOKEN, timeoutMs: 30_000 });
-  const load = startLoad(t, client.app<ReturnType<typeof accountsApp>>().commands.deposit);
-  t.after(() => client.close());
-  const fencedIds = () =>
-    nodes
-      .filter((node) => node.health().reasons.some(({ code }) => code === 'STATE_DIVERGED'))
-      .map((node) => node.nodeId);
-  const rollBack = async (id: number): Promise<void> => {
-    await nodes[id - 1]?.shutdown();
+  test(`rolls back a wrong majority of nodes under load, and no write fails (${kind})`, async (t) => {
+    const { nodes, start, peers, run } = await startService(t, (id) => ledgerApp(kind, id === 3 ? 0n : 1n));
+    const client = new ConsensusClient({ endpoints: peers, authToken: TOKEN, timeoutMs: 30_000 });
+    const load = startLoad(t, (name, number) => deposit(client.app<LedgerApp>(), name, number));
+    t.after(() => client.close());
+    const fencedIds = () =>
+      nodes
+        .filter((node) => node.health().reasons.some(({ code }) => code === 'STATE_DIVERGED'))
+        .map((node) => node.nodeId);
+    const rollBack = async (id: number): Promise<void> => {
+      await nodes[id - 1]?.shutdown();
+      await load.progress();
+      nodes[id - 1] = await start(id, ledgerApp(kind));
+    };
+    const [toFirst = '', toSecond = ''] = commandsOf(DIVERGENCE_PAGE, 2, 'Rolling back a wrong majority');
+    await until(() => fencedIds().join() === '3');
+    await rollBack(1);
+    await until(() => fencedIds().length === 2);
+    await run(toFirst);
+    await until(() => fencedIds().join() === '2' && nodes[0].health().ready && nodes[2].health().ready);
+    await rollBack(2);
+    await run(toSecond);
     await load.progress();
-    nodes[id - 1] = await start(id, 0n);
-  };
-  const [toFirst = '', toSecond = ''] = commandsOf(DIVERGENCE_PAGE, 2, 'Rolling back a wrong majority');
-  await until(() => fencedIds().join() === '3');
-  await rollBack(1);
-  await until(() => fencedIds().length === 2);
-  await run(toFirst);
-  await until(() => fencedIds().join() === '2' && nodes[0].health().ready && nodes[2].health().ready);
-  await rollBack(2);
-  await run(toSecond);
-  await load.progress();
-  const accounts = await load.end();
-  for (const node of nodes) {
-    assert.deepEqual(await node.queries.all(), accounts);
-  }
-});
+    const names = await load.end();
+    for (const node of nodes) {
+      await retryDeposits(node, names);
+      await checkLedger(node, names);
+    }
+  });
+}
 
 test('rolls back a wrong majority of hosts under load, and no write fails', async (t) => {
   const [folder, peers] = [temporaryDirectory(), await freeAddresses(3)];
@@ -209,7 +219,7 @@ test('rolls back a wrong majority of hosts under load, and no write fails', asyn
   await rollBack(2);
   await run(toOthers);
   await load.progress();
-  const accounts = await load.end();
+  const accounts = (await load.end()).map((name) => [name, { balance: 400n }]);
   await until(async () => (await fencedIds()).length === 0);
   for (const host of hosts) {
     assert.deepEqual(await host.group('bank', 'north').queries.all(), accounts);
@@ -217,7 +227,7 @@ test('rolls back a wrong majority of hosts under load, and no write fails', asyn
 });
 
 test('lists the queues with the longest backlog, and prints their names as text', async (t) => {
-  const { nodes, run } = await startService(t);
+  const { nodes, run } = await startService(t, () => accountsApp(0n, () => undefined));
   await Promise.all(['ada', 'bob\u001b[2J', 'bob\u001b[2J'].map((name) => nodes[0].commands.audit(name)));
   await until(() => nodes[0].metrics().app?.effects[0]?.failing === 3);
   const [list = ''] = commandsOf('docs/reference/timers-and-effects.md', 2, 'A queue for each receiver');
@@ -234,7 +244,7 @@ test('lists the queues with the longest backlog, and prints their names as text'
 test('retries a dead letter, and discards another', async (t) => {
   let sent: string[] | null = null;
   const send = (name: string): void => void (sent ?? assert.fail('the receiver is down')).push(name);
-  const { nodes, run, logged } = await startService(t, { send });
+  const { nodes, run, logged } = await startService(t, () => accountsApp(0n, send));
   const [node] = nodes;
   for (const [count, name] of ['ada', 'bob'].entries()) {
     await node.commands.greet(name);
@@ -262,8 +272,8 @@ for (const kind of ['tables', 'memory'] as const) {
   test(`gets deleted orders back (${kind}): refunded orders stay refunded, and later writes are kept`, async (t) => {
     const refunds: string[] = [];
     const app = ordersApp(kind, { onRefund: (id) => void refunds.push(id) });
-    const config = { ...REAL_TIME_CONFIG, maxInSnapshotLogToKeep: 0, maxLogBytesSinceBackup: 2 ** 20 };
-    const { nodes, peers, folder } = await startService(t, { others: { app, config } });
+    const config = { maxInSnapshotLogToKeep: 0, maxLogBytesSinceBackup: 2 ** 20 };
+    const { nodes, peers, folder } = await startService(t, () => app, config);
     const [address = ''] = await freeAddresses(1);
     const run = shellIn(folder, [...peers, address]);
     const client = new ConsensusClient({ endpoints: peers, authToken: TOKEN });
@@ -275,7 +285,8 @@ for (const kind of ['tables', 'memory'] as const) {
     await Promise.all(ids.slice(0, 20).map((id) => commands.refund(id)));
     await until(() => refunds.length === 20);
     await commands.erase('old-50');
-    await commands.place('between');
+    const placeOnce = (id: string) => commands.place(id, { idempotencyKey: id });
+    await placeOnce('between');
     const before = await queries.all();
     await commands.purge();
     await commands.place('later');
@@ -309,6 +320,16 @@ for (const kind of ['tables', 'memory'] as const) {
     assert.equal(repaired['old-50'], undefined);
     assert.deepEqual(await commands.refund('old-3'), { ok: true, value: false });
     assert.equal(refunds.length, 20);
+    await placeOnce('between');
+    assert.deepEqual(await queries.all(), repaired, 'the key is still known');
+    if (kind === 'tables') {
+      const byStatus = `rows orders --by status --prefix '{"status":"refunded"}' --url 10.0.0.1:9000 --token-file token`;
+      const lines = (await run(`zlayer-consensus ${byStatus}`)).trim().split('\n');
+      assert.deepEqual(
+        lines.map((line) => JSON.parse(line).id),
+        ids.slice(0, 20).sort(),
+      );
+    }
 
     // A job that runs again deletes the same rows.
     await commands.purge();

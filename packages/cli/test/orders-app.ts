@@ -53,7 +53,9 @@ function inMemory({ onRefund = () => undefined, status = PAID }: Release) {
 }
 
 function onTables({ onRefund = () => undefined, status = PAID }: Release) {
-  const { command, query, effect, define } = tableBuilder({ orders: table<Order>().key('tenant', 'id') });
+  const { command, query, effect, define } = tableBuilder({
+    orders: table<Order>().key('tenant', 'id').index('status', ['status']),
+  });
   const keyOf = (id: string) => ({ tenant: 't1', id });
   const payBack = effect({ run: async (id: string) => void (await onRefund(id)) });
   const erase = command({ run: ({ orders }, id: string) => void orders.delete(keyOf(id)) });
