@@ -61,7 +61,7 @@ export default defineConfig({
   },
   themeConfig: {
     nav: [
-      { text: 'Tutorial', link: '/guide/tutorial.html' },
+      { text: 'Tutorial', link: '/guide/tables.html' },
       { text: 'Contents', link: '/contents.html' },
       { text: 'API', link: '/api/' },
       { text: 'Playground', link: '/guide/playground.html' },
