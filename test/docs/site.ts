@@ -184,7 +184,8 @@ export class Site {
   /** Retries earlier writes through each of these nodes, and then makes a new one. */
   async write(ids: readonly number[] = this.runningIds): Promise<void> {
     for (const id of ids) {
-      this.#writeCount += 1;
+      // A site that begins with the data of another must not repeat its keys.
+      this.#writeCount = Math.max(this.#writeCount, this.expected.length) + 1;
       const name = `user-${this.#writeCount}`;
       await this.call(id, async (ledger) => {
         await retryDeposits(ledger, this.expected);
