@@ -1,9 +1,18 @@
 /**
- * Operators combine and repeat the procedures of docs/operations. With `ALL_PROCEDURES=1`, each procedure also runs alone
- * after each history, which takes about 15 minutes.
+ * Operators combine and repeat the procedures of docs/operations, here on declared tables. With `ALL_PROCEDURES=1`, each procedure also runs alone
+ * after each history, which takes about 25 minutes.
  */
 import { test } from 'node:test';
-import { addNode, PROCEDURES, type Procedure, runBetweenWrites, startCluster } from './procedures.ts';
+import { STATE_KINDS } from './ledger-app.ts';
+import {
+  acceptClockJump,
+  addNode,
+  compactEachNode,
+  PROCEDURES,
+  type Procedure,
+  runBetweenWrites,
+  startCluster,
+} from './procedures.ts';
 import { Site } from './site.ts';
 
 async function growFromOneNode(site: Site): Promise<void> {
@@ -17,16 +26,30 @@ const SEQUENCES: Readonly<Record<string, readonly Procedure[]>> = {
   'backups.md': [PROCEDURES.backUpAndRestore, PROCEDURES.recoverCopy],
 };
 
-for (const [page, procedures] of Object.entries(SEQUENCES)) {
-  test(`a cluster that has grown from one node keeps its writes through the procedures of ${page}, done twice`, async (t) => {
-    const site = await Site.create(t);
-    await growFromOneNode(site);
-    for (const procedure of procedures) {
+for (const kind of STATE_KINDS) {
+  for (const [page, procedures] of Object.entries(SEQUENCES)) {
+    test(`a cluster that has grown from one node keeps its writes through the procedures of ${page}, done twice (${kind})`, async (t) => {
+      const site = await Site.create(t, kind);
+      await growFromOneNode(site);
+      for (const procedure of procedures) {
+        await runBetweenWrites(site, procedure);
+        await runBetweenWrites(site, procedure);
+      }
+      await site.verify();
+    });
+  }
+}
+
+const repeated = Object.values(SEQUENCES).flat();
+for (const [name, procedure] of Object.entries({ ...PROCEDURES, compactEachNode, acceptClockJump })) {
+  if (!repeated.includes(procedure)) {
+    test(`a cluster keeps its writes through ${name}`, async (t) => {
+      const site = await Site.create(t);
+      await startCluster(site, [1, 2, 3]);
       await runBetweenWrites(site, procedure);
-      await runBetweenWrites(site, procedure);
-    }
-    await site.verify();
-  });
+      await site.verify();
+    });
+  }
 }
 
 test('a replacement creates no second cluster, even if its peers were never updated', async (t) => {
