@@ -15,11 +15,15 @@ const ORIGIN = 'http://localhost';
 const DESKTOP: BrowserContextOptions = { viewport: { width: 1280, height: 800 } };
 const PHONE: BrowserContextOptions = { viewport: { width: 390, height: 800 }, isMobile: true, hasTouch: true };
 
-before(async () => {
+const BUILD_TIMEOUT_MS = 900_000;
+
+before(buildSite, { timeout: BUILD_TIMEOUT_MS });
+
+async function buildSite(): Promise<void> {
   const { stdout, stderr } = await promisify(execFile)('npm', ['run', 'docs', '--', 'build'], { cwd: ROOT });
   // npm and esbuild print their warnings from processes of their own, so those do not fail the build.
   assert.doesNotMatch(stdout + stderr, /\bwarn(ing)?\b/i);
-});
+}
 
 test('a warning fails a step of the build', async () => {
   const run = (code: string) =>

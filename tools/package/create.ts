@@ -3,6 +3,7 @@ import { cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:f
 import { join, resolve } from 'node:path';
 import { createCommand, EXIT_CODES, repeatable, runCommand, UsageError } from '../shared/command.ts';
 import { NPM_ELSEWHERE } from '../shared/npm-elsewhere.ts';
+import { copyWithoutLocalFiles, LOCAL_FILES } from './local-files.ts';
 import { npm, packWorkspaces } from './tarballs.ts';
 import { LIBRARY, ROOT, readManifest, tarballName, type Workspace, withRequiredPackages } from './workspaces.ts';
 
@@ -19,8 +20,7 @@ const TEMPLATES = {
 };
 const DEV_SCRIPT = 'node --watch --watch-preserve-output dev.ts dev';
 const TARBALL_FOLDER = 'vendor';
-const IGNORED =
-  'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n*.key\n*.pem\n*.backup\n*.partial\ndata-in-memory-*/\n';
+const IGNORED = `${LOCAL_FILES.join('\n')}\n`;
 const COMPILER_OPTIONS = {
   module: 'nodenext',
   types: ['node'],
@@ -59,7 +59,7 @@ await runCommand(async (argv) => {
     copyTarballs(workspaces, fromShell(options.tarballs), join(folder, TARBALL_FOLDER));
   }
   for (const example of examples) {
-    cpSync(join(ROOT, 'examples', example), folder, { recursive: true });
+    copyWithoutLocalFiles(join(ROOT, 'examples', example), folder);
   }
   if (!options.groups) {
     cpSync(join(ROOT, 'examples/starter/environment.ts'), join(folder, 'environment.ts'));

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
+import { copyWithoutLocalFiles } from './local-files.ts';
 import { nameTarballsOfPeers } from './peer-imports.ts';
 import { LIBRARY, type Manifest, ROOT, readManifest, type Workspace } from './workspaces.ts';
 
@@ -72,7 +73,7 @@ export function publishedManifest(manifest: Manifest): string {
 function copyFiles({ folder, manifest }: Workspace, to: string): void {
   const isLibrary = manifest.name === LIBRARY;
   for (const name of [...SHARED_FILES, ...(isLibrary ? LIBRARY_FILES : [])]) {
-    cpSync(join(ROOT, name), join(to, name), { recursive: true });
+    copyWithoutLocalFiles(join(ROOT, name), join(to, name));
   }
   for (const name of [...(manifest.files ?? []), ...(isLibrary ? [] : ['README.md'])]) {
     cpSync(join(ROOT, folder, name), join(to, name), { recursive: true });
