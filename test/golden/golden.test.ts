@@ -7,6 +7,8 @@ import { dataPath, expectedPath, GOLDEN_STORES } from './golden-stores.ts';
 import { copyOf, NEWEST_RELEASE, newDirectory, RELEASES } from './releases.ts';
 
 const BYTES_MAX = 400_000;
+/** The first release of a cluster version has a further archive. */
+const VERSION_BYTES_MAX = 200_000;
 
 function readJson(path: string): unknown {
   return JSON.parse(readFileSync(path, 'utf8'));
@@ -66,6 +68,10 @@ test('the golden data of each version is small', () => {
     const data = files.filter((file) => file.isFile() && !file.name.endsWith('.json'));
     const sizes = data.map(({ parentPath, name }) => statSync(join(parentPath, name)).size);
     const total = sizes.reduce((sum, size) => sum + size, 0);
-    assert.ok(total > 0 && total <= BYTES_MAX, `${release} takes ${total} bytes`);
+    const hasVersion = data.some(({ name }) => name.startsWith('version-'));
+    assert.ok(
+      total > 0 && total <= BYTES_MAX + (hasVersion ? VERSION_BYTES_MAX : 0),
+      `${release} takes ${total} bytes`,
+    );
   }
 });

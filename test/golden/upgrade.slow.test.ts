@@ -5,17 +5,12 @@ import { basename, join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { IS_EXHAUSTIVE } from '../support/exhaustive.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
-import { PRODUCTS, productNamed, productsOf, type Running, singleNode } from './products.ts';
+import { PRODUCTS, productNamed, productsOf, singleNode, whileRunning } from './products.ts';
 import { recordData } from './record-data.ts';
 import { archivesIn, NEWEST_RELEASE, newDirectory, RELEASES, unpack } from './releases.ts';
 import { decodeTraffic, type Packet, replayTraffic } from './traffic.ts';
 
 const TIMEOUT_MS = 30_000;
-
-async function whileRunning(starting: Promise<Running>, run: (node: Running) => Promise<void>): Promise<void> {
-  const node = await starting;
-  await run(node).finally(node.stop);
-}
 
 async function checkData(root: string, name: string, source: string): Promise<void> {
   const { start, restore } = productNamed(name);
