@@ -10,7 +10,7 @@ import type { RowRange } from '../../src/rows/state-key.ts';
 import { BufferedRows } from '../../src/store/buffered-rows.ts';
 import { ChangeWindow } from '../../src/store/change-window.ts';
 import { hashOfKey, NO_SLOT } from '../../src/store/key-index.ts';
-import { type WindowUsage, WritePolicy } from '../../src/store/write-policy.ts';
+import { fillsGroup, type WindowUsage, WritePolicy } from '../../src/store/write-policy.ts';
 import { Replica } from './replica.ts';
 import { makeDirectory } from './state-kit.ts';
 
@@ -96,6 +96,35 @@ for (const [field, limit] of [
   });
 }
 
+for (const [field, limit] of [
+  ['count', 8192],
+  ['sizeBytes', 2 * MIB],
+  ['entryCount', 4096],
+] as const) {
+  test(`a window that cannot be sliced is full at a ${field} of ${limit}`, () => {
+    const tiny = { ...SMALL, count: 1, sizeBytes: 1, entryCount: 1 };
+    const isFull = (value: number) => policyOf(4096 * MIB, false).isFull({ ...tiny, [field]: value });
+    assert.deepEqual([isFull(limit - 1), isFull(limit)], [false, true]);
+  });
+}
+
+for (const [rule, limit, holds] of [
+  ['a group ends at a count', 2048, (count) => fillsGroup({ count, sizeBytes: 0 })],
+  ['a group ends at a size', 2 * MIB, (sizeBytes) => fillsGroup({ count: 1, sizeBytes })],
+  ['applies wait at a count', 8192, (count, policy) => policy.mustWait({ count, sizeBytes: 0 }, 0)],
+  ['applies wait at a size', 8 * MIB, (sizeBytes, policy) => policy.mustWait({ count: 1, sizeBytes }, 0)],
+  ['a write is sliced from a count', 8193, (count, policy) => policy.isSliced({ count, sizeBytes: 0 })],
+  ['a write is sliced from a size', 16 * MIB + 1, (sizeBytes, policy) => policy.isSliced({ count: 1, sizeBytes })],
+  ['free space matters from a count', 4097, (count, policy) => policy.needsFreeBytes({ count, sizeBytes: 0 })],
+  ['a hold overflows at a size', 96 * MIB, (sizeBytes, policy) => policy.overflowsHold({ count: 1, sizeBytes })],
+  ['a write is oversized from a size', 512 * MIB + 1, (sizeBytes, policy) => policy.isOversized(sizeBytes)],
+] satisfies [string, number, (value: number, policy: WritePolicy) => boolean][]) {
+  test(`with a heap of 3 GiB, ${rule} of ${limit}`, () => {
+    const policy = policyOf(3072 * MIB);
+    assert.deepEqual([holds(limit - 1, policy), holds(limit, policy)], [false, true]);
+  });
+}
+
 test('a window takes at most 32 MiB, and an eighth of the heap', () => {
   for (const [heapBytes, limit] of [
     [4096 * MIB, 32 * MIB],
@@ -127,6 +156,33 @@ test('a write starts once the entries of a window have taken four seconds', asyn
   assert.equal(write.mock.callCount(), 0);
   await replica.apply([1]);
   assert.equal(write.mock.callCount(), 1);
+  await machine.close();
+});
+
+test('onWrite gets the duration of each transaction, also of a write in slices', async (context) => {
+  const durations: number[] = [];
+  const machine = new LmdbStateMachine<number, null>({
+    directory: makeDirectory(context),
+    onWrite: (durationMs) => durations.push(durationMs),
+    apply(rows, count) {
+      for (let key = 0; key < count; key += 1) {
+        rows.table('t').put(key, count);
+      }
+      return null;
+    },
+  });
+  const replica = await new Replica(machine).open();
+  // Each transaction takes 10 ms.
+  const writes = ['write', 'writeRows'].map((name) => context.mock.method(StateEnvironment.prototype, name));
+  context.mock.method(performance, 'now', () => writes.reduce((sum, { mock }) => sum + 10 * mock.callCount(), 0));
+  for (const [count, transactionCount] of [
+    [1, 1],
+    [8200, 7],
+  ]) {
+    await replica.apply([count]);
+    await replica.flush();
+    assert.deepEqual(durations.splice(0), new Array(transactionCount).fill(10));
+  }
   await machine.close();
 });
 

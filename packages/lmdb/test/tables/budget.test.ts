@@ -118,6 +118,34 @@ test('the size of a value does not depend on which objects it shares', () => {
   assert.equal(sizeOf(cycle), 44);
 });
 
+test('a member has the same size in a row, an array, a set and a map, with or without other members', () => {
+  for (const [member, size] of [
+    [null, 8],
+    [1.5, 8],
+    ['abc', 11],
+    [0x100n, 11],
+    [{ a: 'bc' }, 32 + 1 + 10],
+    [['a'], 32 + 9],
+    [new Date(0), 32],
+    [new ArrayBuffer(5), 37],
+  ]) {
+    const containers = [
+      [{ name: member }, 4],
+      [{ name: member, id: 1 }, 4 + 2 + 8],
+      [Object.assign(Object.create(null), { name: member }), 4],
+      [[member], 0],
+      [[member, ...new Array(16).fill(0)], 16 * 8],
+      [new Set([member]), 0],
+      [new Map([[1, member]]), 8],
+    ];
+    assert.equal(sizeOf(member), size);
+    assert.deepEqual(
+      containers.map(([container]) => sizeOf(container)),
+      containers.map(([, others]) => 32 + others + size),
+    );
+  }
+});
+
 test('a command forgets rows beyond a share of the budget, and still sees its own writes', async (t) => {
   const { replica, inCommand } = await withBudget(t, undefined);
   await inCommand((db) => insert(db, 0, 200));
