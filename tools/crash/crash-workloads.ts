@@ -4,6 +4,7 @@ import { installCrashes } from './nodes/install-crashes.ts';
 import { nodeCrashes } from './nodes/node-crashes.ts';
 import { snapshotCrashes } from './snapshots/snapshot-crashes.ts';
 import type { CrashWorkload } from './support/crash-run.ts';
+import { tableCrashes } from './tables/table-crashes.ts';
 
 export const CRASH_WORKLOADS: readonly CrashWorkload[] = [
   logCrashes,
@@ -12,4 +13,5 @@ export const CRASH_WORKLOADS: readonly CrashWorkload[] = [
   nodeCrashes('disk'),
   installCrashes('memory'),
   installCrashes('disk'),
+  tableCrashes,
 ];

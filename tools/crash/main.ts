@@ -73,10 +73,13 @@ async function isSafe(
   { isTraced, ...options }: Omit<CrashRunOptions, 'workload'> & { readonly isTraced: boolean },
 ): Promise<boolean> {
   const startedMs = performance.now();
-  const onPoint: CrashRunOptions['onPoint'] = (killPoint, { acknowledged, unacknowledged }) => {
+  const onPoint: CrashRunOptions['onPoint'] = (killPoint, { acknowledged, unacknowledged, phases = [] }) => {
     if (isTraced) {
       console.log(
-        `${describeKillPoint(killPoint)}: recovered ${acknowledged} acknowledged, ${unacknowledged} unacknowledged`,
+        [
+          `${describeKillPoint(killPoint)}: recovered ${acknowledged} acknowledged, ${unacknowledged} unacknowledged`,
+          ...phases,
+        ].join('; '),
       );
     }
   };
@@ -91,6 +94,9 @@ async function isSafe(
     }
     for (const [name, count] of [...totals.pointsByName].sort()) {
       console.log(`    ${String(count).padStart(5)} ${name}`);
+    }
+    for (const [phase, count] of [...totals.pointsByPhase].sort()) {
+      console.log(`    ${String(count).padStart(5)} in the phase ${phase}`);
     }
     return true;
   } catch (error) {

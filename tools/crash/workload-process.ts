@@ -13,6 +13,7 @@ const WORKLOADS: Readonly<Record<string, () => Promise<Workload>>> = {
   'node-disk': () => nodeWorkload('disk'),
   'install-memory': () => installWorkload('memory'),
   'install-disk': () => installWorkload('disk'),
+  tables: async () => (await import('./tables/table-workload.ts')).runTableWorkload,
 };
 
 async function nodeWorkload(state: LedgerKind): Promise<Workload> {

@@ -33,7 +33,7 @@ export interface DurableNodeOptions {
 }
 
 /** Snapshots are small and frequent, so the log is compacted often. */
-const CONFIG: Partial<ConsensusConfig> = Object.freeze({
+export const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   clusterName: 'crash',
   heartbeatIntervalMs: 20,
   electionTimeoutMinMs: 100,
@@ -69,7 +69,7 @@ export async function startDurableNode(options: DurableNodeOptions): Promise<Dur
 }
 
 /** Resolves when the sole voter is leader and has applied its entire log. */
-export async function whenLeading(node: LedgerNode): Promise<void> {
+export async function whenLeading<Request, Response>(node: ConsensusNode<Request, Response>): Promise<void> {
   await node
     .wait()
     .metrics(

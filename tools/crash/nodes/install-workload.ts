@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path';
 import { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
+import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporter.ts';
@@ -23,16 +24,7 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
   const fileSystem = reportingFileSystem(reporter);
   const learner = await startDurableNode({ id: 2, directory: join(directory, 'learner'), kind, hub, fileSystem });
   reporter.report('opened', 0);
-  await leader.node.bootstrapIfNeeded({
-    peers: [leader.node.address],
-    clusterState: () => (leader.node.isInitialized() ? 'existing' : 'new'),
-  });
-  await whenLeading(leader.node);
-  // On a busy machine the leader may step down during the change.
-  while (!leader.node.learnerIds().includes(2)) {
-    await untilDeposed(leader.node.addLearner(2, addressOf(2)));
-    await whenLeading(leader.node);
-  }
+  await formPair(leader.node);
   reporter.report('leading', 0);
   reportMatch(leader.node, reporter);
   const events = reportEvents(learner.node, reporter);
@@ -41,6 +33,20 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
   await leader.node.shutdown();
   await events;
   reporter.report(FINISHED, 0);
+}
+
+/** Makes node 1 the leader and node 2 its learner, unless they are already. */
+export async function formPair<Request, Response>(leader: ConsensusNode<Request, Response>): Promise<void> {
+  await leader.bootstrapIfNeeded({
+    peers: [leader.address],
+    clusterState: () => (leader.isInitialized() ? 'existing' : 'new'),
+  });
+  await whenLeading(leader);
+  // On a busy machine the leader may step down during the change.
+  while (!leader.learnerIds().includes(2)) {
+    await untilDeposed(leader.addLearner(2, addressOf(2)));
+    await whenLeading(leader);
+  }
 }
 
 interface Pair {
@@ -76,7 +82,7 @@ async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): 
 }
 
 /** Reports the learner's match index on the leader whenever it advances. */
-function reportMatch(leader: LedgerNode, reporter: Reporter): void {
+export function reportMatch(leader: Pick<LedgerNode, 'metrics'>, reporter: Reporter): void {
   let lastIndex = 0;
   const poll = (): void => {
     const index = leader.metrics().replication?.get(2)?.matchIndex ?? 0;

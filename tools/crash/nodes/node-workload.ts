@@ -28,7 +28,7 @@ export async function runNodeWorkload({ directory }: VictimTask, reporter: Repor
   reporter.report(FINISHED, 0);
 }
 
-export async function reportEvents(node: LedgerNode, reporter: Reporter): Promise<void> {
+export async function reportEvents(node: Pick<LedgerNode, 'events'>, reporter: Reporter): Promise<void> {
   for await (const event of node.events()) {
     reporter.report(`event ${event.type}`, 0);
   }

@@ -6,7 +6,7 @@ import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { inParallel } from '../../shared/in-parallel.ts';
 import { Volume } from '../power/volume.ts';
 import { describeKillPoint, type KillPoint, type KillTargets, pickKillPoint } from './kill-point.ts';
-import { fillCompileCache, type Report, runVictim } from './victim.ts';
+import { FINISHED, fillCompileCache, type Report, runVictim } from './victim.ts';
 
 /** Tracks the expected content of a directory from one process to the next. */
 export interface CrashChecker {
@@ -34,6 +34,8 @@ export interface Checked {
   readonly unacknowledged: number;
   /** True if a learner may give up acknowledged entries from now on, because its leader lost them in a power cut. */
   readonly isExempt?: boolean;
+  /** The work that the kill has interrupted, as far as the checker can tell. */
+  readonly phases?: readonly string[];
 }
 
 export interface CrashWorkload {
@@ -49,8 +51,10 @@ export interface CrashTotals extends Checked {
   readonly tornPoints: number;
   /** The number of kills with `Checked.isExempt`. */
   readonly exemptPoints: number;
-  /** The number of kills, by the name of the report that triggered them. */
+  /** The number of kills, by the name of the report that triggered them. That is `FINISHED` if the process never reached its point. */
   readonly pointsByName: ReadonlyMap<string, number>;
+  /** The number of kills in each of `Checked.phases`. */
+  readonly pointsByPhase: ReadonlyMap<string, number>;
 }
 
 export interface CrashRunOptions {
@@ -84,14 +88,18 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
     acknowledged: 0,
     unacknowledged: 0,
     pointsByName: new Map<string, number>(),
+    pointsByPhase: new Map<string, number>(),
   };
-  const add = (killPoint: KillPoint, checked: Checked, isTorn: boolean): void => {
+  const add: OnPoint = (killPoint, checked, { isTorn, isReached }) => {
     totals.points += 1;
     totals.tornPoints += isTorn ? 1 : 0;
     totals.exemptPoints += checked.isExempt ? 1 : 0;
     totals.acknowledged += checked.acknowledged;
     totals.unacknowledged += checked.unacknowledged;
-    totals.pointsByName.set(killPoint.name, (totals.pointsByName.get(killPoint.name) ?? 0) + 1);
+    increment(totals.pointsByName, isReached ? killPoint.name : FINISHED);
+    for (const phase of checked.phases ?? []) {
+      increment(totals.pointsByPhase, phase);
+    }
     onPoint?.(killPoint, checked);
   };
   await fillCompileCache();
@@ -105,11 +113,15 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
   return totals;
 }
 
+function increment(counts: Map<string, number>, name: string): void {
+  counts.set(name, (counts.get(name) ?? 0) + 1);
+}
+
 function within(targets: KillTargets, reach: number): KillTargets {
   return Object.fromEntries(
-    Object.entries(targets).map(([name, { weight, occurrences }]) => [
+    Object.entries(targets).map(([name, target]) => [
       name,
-      { weight, occurrences: Math.ceil(occurrences * reach) },
+      { ...target, occurrences: Math.ceil(target.occurrences * reach) },
     ]),
   );
 }
@@ -122,7 +134,11 @@ interface DirectoryRun {
   readonly isPowerCut: boolean;
 }
 
-type OnPoint = (killPoint: KillPoint, checked: Checked, isTorn: boolean) => void;
+type OnPoint = (
+  killPoint: KillPoint,
+  checked: Checked,
+  kill: { readonly isTorn: boolean; readonly isReached: boolean },
+) => void;
 
 async function runDirectory(run: DirectoryRun, onPoint: OnPoint): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), `zlayer-crash-${run.workload.name}-`));
@@ -153,7 +169,8 @@ async function runPoints(
       reports = await runVictim(task, () => volume?.cutPower());
       const lostSectors = (await volume?.restart()) ?? 0;
       const checked = await checker.check({ directory, seed: task.seed, reports, isPowerCut: run.isPowerCut });
-      onPoint(killPoint, checked, lostSectors > 0);
+      const isReached = reports.filter(({ name }) => name === killPoint.name).length >= killPoint.occurrence;
+      onPoint(killPoint, checked, { isTorn: lostSectors > 0, isReached });
     } catch (error) {
       if (volume !== null) {
         cpSync(volume.directory, join(folder, 'recovered'), { recursive: true });

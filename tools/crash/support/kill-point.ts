@@ -17,6 +17,8 @@ export interface KillPoint {
 export interface KillTarget {
   readonly weight: number;
   readonly occurrences: number;
+  /** Multiplies the delay of the kill, for a report that precedes a long operation. Default: 1. */
+  readonly delayFactor?: number;
 }
 
 export type KillTargets = Readonly<Record<string, KillTarget>>;
@@ -24,10 +26,11 @@ export type KillTargets = Readonly<Record<string, KillTarget>>;
 export function pickKillPoint(random: SeededRandom, targets: KillTargets): KillPoint {
   const weights = Object.fromEntries(Object.entries(targets).map(([name, { weight }]) => [name, weight]));
   const name = random.weighted(weights);
+  const { occurrences = 1, delayFactor = 1 } = targets[name] ?? {};
   return {
     name,
-    occurrence: random.integer(1, targets[name]?.occurrences ?? 1),
-    delayUs: random.integer(0, random.pick([0, 0, 100, 300, 1000, 1000, 3000, 20_000])),
+    occurrence: random.integer(1, occurrences),
+    delayUs: delayFactor * random.integer(0, random.pick([0, 0, 100, 300, 1000, 1000, 3000, 20_000])),
     by: random.pick(['self', 'parent', 'parent']),
   };
 }
