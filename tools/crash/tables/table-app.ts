@@ -63,7 +63,7 @@ export function instantiateTables(
   { version, hasShortKeys }: Release,
   directory: string,
 ): { readonly instance: AppInstance<unknown, TableApi>; readonly machine: LmdbStateMachine<unknown, unknown> } {
-  const { command, define } = appBuilder<TableView>();
+  const { command, define } = appBuilder<TableView, object>();
   const post = command({
     run(db, { id, payload }: LedgerRequest, { logId }) {
       const times = (db.requests.get({ id })?.times ?? 0) + 1;
