@@ -30,8 +30,16 @@ export const NODE_FOLDERS = ['leader', 'learner'] as const;
 /** The time limit of calls and waits. */
 export const PATIENCE_MS = 120_000;
 
-/** A request that changes all cells blocks the process for longer than the election timeout of `CONFIG`. */
-const TIMEOUTS = { electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 10_000, proposeTimeoutMs: PATIENCE_MS } as const;
+/**
+ * A request that changes all cells blocks the process for longer than the election timeout of `CONFIG`. At its heartbeat
+ * interval, the periodic checks of the files would take most of the time on a busy machine.
+ */
+const TIMEOUTS = {
+  heartbeatIntervalMs: 100,
+  electionTimeoutMinMs: 5000,
+  electionTimeoutMaxMs: 10_000,
+  proposeTimeoutMs: PATIENCE_MS,
+} as const;
 
 export async function startTableNode(
   id: NodeId,
