@@ -11,7 +11,7 @@ import { runVictim } from '../support/victim.ts';
 import { tableCrashes } from '../tables/table-crashes.ts';
 import { startTableNode } from '../tables/table-node.ts';
 
-test('tables recover from SIGKILL in a sliced write, in its recovery, in a fill and in the installation of a snapshot', async () => {
+test('tables recover from SIGKILL in a sliced write, in its recovery and in the installation of a snapshot', async () => {
   const directory = temporaryDirectory();
   const checker = tableCrashes.createChecker();
   const kills = [
