@@ -1,6 +1,6 @@
 /** Processes of `fixtures/upgrade-node.mjs` from two releases, under a load whose outcomes are recorded. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -17,8 +17,12 @@ import { type Write, writeOf } from './upgrade-writes.ts';
 export type Release = 'previous' | 'current';
 
 export const PROGRAM = 'upgrade-node.mjs';
+export const TABLES_MODULE = 'upgrade-tables.mjs';
 export const LOCKS_PROGRAM = 'upgrade-locks.mjs';
-const { UPGRADE_HOST = '127.0.0.1' } = process.env;
+/** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
+export const ALARM: RegExp =
+  /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|REPORTS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
+const { UPGRADE_HOST = '127.0.0.1', UPGRADE_LOGS } = process.env;
 const TOKEN = 'token-of-the-upgrade-test';
 const NODES_MAX = 20;
 /** The files of a state in LMDB or SQLite. */
@@ -103,6 +107,10 @@ export class Cluster {
   writeCount = 0;
   /** If true, the nodes that start from now on build no snapshot unless they must. */
   keepsLog = false;
+  /** The application of the nodes that start from now on. Only declared tables have several versions. */
+  app: { readonly appVersion?: number; readonly keyRetentionMs?: number } = {};
+  /** If false, the load omits its idempotency keys. */
+  sendsKeys = true;
   /** A process that gets writes like a member, and passes them to a client of the library. */
   #client: Member | null = null;
   /** Since the last `takeTally`. `gapMs` is the longest time without an acknowledged write. */
@@ -117,12 +125,13 @@ export class Cluster {
     this.#t = t;
     this.#product = product;
     this.#projects = projects;
+    t.after(() => this.#saveLogs());
   }
 
-  /** Starts nodes 1 to 3 from the previous release, and the load, which runs until the test ends. */
-  async form(): Promise<void> {
+  /** Starts nodes 1 to 3, and the load, which runs until the test ends. */
+  async form(releases: readonly Release[] = ['previous', 'previous', 'previous']): Promise<void> {
     this.#addresses = (await freeAddresses(2 * NODES_MAX)).map((each) => each.replace('127.0.0.1', UPGRADE_HOST));
-    await Promise.all([1, 2, 3].map((id) => this.start(id, 'previous')));
+    await Promise.all(releases.map((release, position) => this.start(position + 1, release)));
     this.#acknowledgedAtMs = performance.now();
     for (let client = 0; client < CLIENT_COUNT; client += 1) {
       void this.#keepWriting();
@@ -197,7 +206,7 @@ export class Cluster {
   /** Starts a process, and does not wait for it. IDs above 3 join the cluster. */
   launch(id: number, release: Release, settings: object = {}): Member {
     const allSettings = {
-      ...{ ...this.#access, product: this.#product, store: join(this.folder, 'store') },
+      ...{ ...this.#access, product: this.#product, store: join(this.folder, 'store'), ...this.app },
       ...{ effectsFile: this.effectsFile, keepsLog: this.keepsLog, sqlAddress: this.addressOf(NODES_MAX + id) },
       ...{ id, address: this.addressOf(id), directory: this.directoryOf(id), join: id > 3, ...settings },
     };
@@ -283,12 +292,22 @@ export class Cluster {
     return { command: [process.execPath], cwd: this.#projects[release] };
   }
 
+  #saveLogs(): void {
+    if (UPGRADE_LOGS !== undefined) {
+      mkdirSync(UPGRADE_LOGS, { recursive: true });
+      for (const [number, { id, release, member }] of this.history.entries()) {
+        writeFileSync(join(UPGRADE_LOGS, `${this.#t.name}-${number}-node-${id}-${release}.log`), member.output);
+      }
+    }
+  }
+
   async #keepWriting(): Promise<void> {
     while (!this.#t.signal.aborted) {
       const id = this.ledger.begin();
       this.writeCount = id + 1;
       try {
-        this.results.set(id, await this.#write(writeOf(id)));
+        const write = writeOf(id);
+        this.results.set(id, await this.#write({ ...write, isKeyed: write.isKeyed && this.sendsKeys }));
         this.ledger.end(id, 'ok');
         this.#tally.acknowledged += 1;
         this.#tally.gapMs = Math.max(this.#tally.gapMs, performance.now() - this.#acknowledgedAtMs);

@@ -10,6 +10,8 @@ export interface Write {
   readonly throwsFirst: boolean;
   /** Sets a timer that emits an effect, or stores a second key with a lease. */
   readonly timerMs: number | null;
+  /** Sets a timer whose command throws, and emits one effect whose `onResult` throws, and one whose `onDead` does. */
+  readonly failingTimer: { readonly afterMs: number } | { readonly everyMs: number } | null;
 }
 
 /** The result of a node's method `audit`: IDs of writes, from its own replica. A product omits what it lacks. */
@@ -23,14 +25,38 @@ export interface Audit {
   readonly results?: readonly number[];
   /** Their key with a lease still exists. */
   readonly leased?: readonly number[];
+  /** Their random values were not derived from the cluster's secret. */
+  readonly predictable?: readonly number[];
+  /** Once for each dead letter of a command. */
+  readonly letters?: readonly number[];
+  /** The indexes of declared tables that differ from their table. */
+  readonly misindexed?: readonly string[];
 }
+
+/** The position of the new cluster version among the writes. A few of them may be on either side. */
+export interface Activation {
+  /** The writes that were acknowledged before it. */
+  readonly earlierIds: readonly number[];
+  /** The first write that began after it. */
+  readonly firstId: number;
+}
+
+/** This write's failing timer recurs, so the previous release sets it, and it fails in both cluster versions. */
+const RECURRING_ID = 3;
 
 /** The input of the command that overflows the stack, which `Audit` lists like one that throws. No write has this ID. */
 export const OVERFLOW_ID = -1;
 
 /** The divisors have no common factor with the ten by which a host chooses the group. */
 export function writeOf(id: number): Write {
-  return { id, isKeyed: id % 3 === 0, throwsFirst: id % 7 === 1, timerMs: id % 7 === 2 ? 1 + (id % 4) * 1000 : null };
+  const when = id === RECURRING_ID ? { everyMs: 1000 } : { afterMs: 1 };
+  return {
+    id,
+    isKeyed: id % 3 === 0,
+    throwsFirst: id % 7 === 1,
+    timerMs: id % 7 === 2 ? 1 + (id % 4) * 1000 : null,
+    failingTimer: id % 21 === RECURRING_ID ? when : null,
+  };
 }
 
 export function throwing(ids: readonly number[]): number[] {
@@ -47,14 +73,28 @@ export function notFound(ids: readonly number[], found: readonly number[], count
   return ids.filter((id) => (byId.get(id)?.length ?? 0) !== count);
 }
 
-/** @param ids The writes that were acknowledged. */
-export function checkAudit(source: string, audit: Audit, ids: readonly number[]): void {
-  const expect = (problem: string, wrong: readonly number[]): void =>
-    assert.deepEqual(wrong, [], `${source}: ${problem}`);
-  const { kept, fired, results, leased } = audit;
+/**
+ * @param ids The writes that were acknowledged.
+ * @param activation `null` while the old cluster version is active.
+ */
+export function checkAudit(source: string, audit: Audit, ids: readonly number[], activation: Activation | null): void {
+  const expect = (problem: string, wrong: readonly unknown[]): void =>
+    assert.deepEqual(wrong, [], `${source}: ${problem}: ${wrong.slice(0, 20)}`);
+  const { kept = [], fired, results, leased, predictable, letters, misindexed = [] } = audit;
   const timers = withTimer(ids);
-  if (kept !== undefined) {
-    expect('commands that threw were not rolled back', notFound([...throwing(ids), OVERFLOW_ID], kept, 0));
+  const laterIds = activation === null ? [] : ids.filter((id) => id >= activation.firstId);
+  expect('commands that threw were not rolled back', kept);
+  expect('indexes differ from their tables', misindexed);
+  if (predictable !== undefined) {
+    expect('random values changed before the activation', notFound(activation?.earlierIds ?? ids, predictable));
+    expect('random values lack the secret', notFound(laterIds, predictable, 0));
+  }
+  if (letters !== undefined && activation === null) {
+    expect('failed commands were kept before the activation', letters);
+  } else if (letters !== undefined) {
+    const failing = laterIds.filter((id) => writeOf(id).failingTimer !== null);
+    expect('failed commands lack their three dead letters', notFound(failing, letters, 3));
+    expect('the recurring timer lacks its dead letter', notFound([RECURRING_ID], letters));
   }
   if (fired !== undefined && results !== undefined) {
     expect('timers did not fire once', notFound(timers, fired));

@@ -4,7 +4,7 @@
  * are also killed, and replay the entries of both cluster versions. See docs/internals/development.md for its settings.
  */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
@@ -14,15 +14,36 @@ import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { hashesOf } from '../support/hashes-of.ts';
 import { killAllCommands, Project } from './project.ts';
-import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
-import { type Audit, checkAudit, checkEffects, notFound, OVERFLOW_ID, throwing, withTimer } from './upgrade-writes.ts';
+import {
+  ALARM,
+  Cluster,
+  LOCKS_PROGRAM,
+  type Member,
+  PROGRAM,
+  type Release,
+  retry,
+  TABLES_MODULE,
+} from './upgrade-cluster.ts';
+import { testRequestVersions } from './upgrade-versions.ts';
+import {
+  type Activation,
+  type Audit,
+  checkAudit,
+  checkEffects,
+  notFound,
+  OVERFLOW_ID,
+  throwing,
+  withTimer,
+  writeOf,
+} from './upgrade-writes.ts';
 
 /** The commit of release 0.11.0. Change it after each release. */
 const PREVIOUS_RELEASE = 'fbcc6d508';
 
-const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
-const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
-const PRODUCTS_WITH_COMMANDS = ['memory', 'lmdb', 'groups'];
+const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS } = process.env;
+const PRODUCTS_WITH_BUDGET = ['lmdb', 'tables'];
+const PRODUCTS_WITH_COMMANDS = ['memory', ...PRODUCTS_WITH_BUDGET, 'groups'];
+const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? [...PRODUCTS_WITH_COMMANDS, 'sqlite', 'coordination', 'etcd'];
 const PRODUCTS_WITH_KEYS = [...PRODUCTS_WITH_COMMANDS, 'sqlite'];
 /** The others are called over HTTP. */
 const PRODUCTS_WITH_CLIENTS = [...PRODUCTS_WITH_COMMANDS, 'coordination'];
@@ -31,9 +52,6 @@ const PRODUCTS_WITH_VERSIONED_BACKUPS = [...PRODUCTS_WITH_COMMANDS, 'coordinatio
 const ACTIVATION = new RegExp(`activated cluster version ${PROTOCOL_MAX}`);
 const REFUSAL = new RegExp(`(has format|needs cluster) version ${PROTOCOL_MAX}, but`);
 const OVERFLOW = /Maximum call stack size exceeded/;
-/** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
-const ALARM =
-  /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|REPORTS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
 
 test('the upgrade from the previous release', async (t) => {
   stopOnSignals(killAllCommands);
@@ -43,7 +61,10 @@ test('the upgrade from the previous release', async (t) => {
   };
   const folders = { previous: projects.previous.folder, current: projects.current.folder };
   for (const product of PRODUCTS) {
-    await t.test(product, (inner) => new Upgrade(inner, product, new Cluster(inner, product, folders)).run());
+    await t.test(product, (inner) => new Upgrade(product, new Cluster(inner, product, folders)).run());
+  }
+  if (PRODUCTS.includes('tables')) {
+    await testRequestVersions(t, folders);
   }
 });
 
@@ -59,7 +80,7 @@ async function packPreviousRelease(t: TestContext): Promise<string> {
 async function install(t: TestContext, tarballs: string): Promise<Project> {
   const project = new Project(t, tarballs);
   project.write('package.json', '{}');
-  project.addFixtures(PROGRAM, LOCKS_PROGRAM);
+  project.addFixtures(PROGRAM, TABLES_MODULE, LOCKS_PROGRAM);
   await project.run(`npm install ${tarballs}/*.tgz`);
   return project;
 }
@@ -81,18 +102,18 @@ class Upgrade {
   readonly #cluster: Cluster;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
-  readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
-  /** True if the log gets a command that overflows the stack. On LMDB, that would stop every node. */
+  readonly #total = { acknowledged: 0, failed: 0, gapMs: 0, keys: 0 };
+  /** True if the log gets a command that overflows the stack. */
   readonly #overflows: boolean;
+  #activation: Activation | null = null;
   #lastId = 3;
   /** Clients of the previous release that hold locks while a majority runs; only with `zlayer-coordination`. */
   #lockHolders: Member | null = null;
 
-  constructor(t: TestContext, product: string, cluster: Cluster) {
+  constructor(product: string, cluster: Cluster) {
     this.#product = product;
     this.#cluster = cluster;
-    this.#overflows = product === 'memory';
-    t.after(() => this.#saveLogs());
+    this.#overflows = product === 'memory' || PRODUCTS_WITH_BUDGET.includes(product);
   }
 
   async run(): Promise<void> {
@@ -115,9 +136,11 @@ class Upgrade {
     await this.#returnAndUpgrade();
     await this.#finish();
     await this.#releaseLocks();
-    const { acknowledged, failed, gapMs } = this.#total;
+    const { acknowledged, failed, gapMs, keys } = this.#total;
+    const oldKeys = keys === 0 ? 0 : this.#activation?.earlierIds.filter((id) => writeOf(id).isKeyed).length;
     console.log(
-      `${this.#product}, in all: ${acknowledged} acknowledged, ${failed} failed, longest gap ${Math.round(gapMs)} ms`,
+      `${this.#product}, in all: ${acknowledged} acknowledged, ${failed} failed, longest gap ${Math.round(gapMs)} ms, ` +
+        `${keys} keys repeated, ${oldKeys} of them from before the activation`,
     );
   }
 
@@ -141,6 +164,7 @@ class Upgrade {
   async #finish(): Promise<void> {
     const start = await this.#step('upgrade node 3', () => this.#upgradeLast());
     await this.#useNewGroup('use the new group after the upgrade', 3);
+    await this.#exceedBudget();
     // The outage can outlast the deadline of a call for a lock.
     await this.#releaseLocks();
     if (this.#overflows) {
@@ -148,6 +172,9 @@ class Upgrade {
     }
     await this.#step('kill -9 all nodes', () => this.#killAll(start), true);
     await this.#holdLocks();
+    if (PRODUCTS_WITH_BUDGET.includes(this.#product)) {
+      await this.#step('large write in slices', () => this.#cluster.member(1).call('writeLarge'));
+    }
     await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('upgrade the client', () => this.#useClient('current'));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
@@ -173,13 +200,24 @@ class Upgrade {
     await cluster.stop(3);
     cluster.saveState(3);
     const start = { writeId: cluster.writeCount, index: (await cluster.logOf(3)).lastIndex };
+    await this.#exceedBudget();
     await cluster.check();
     assert.doesNotMatch(cluster.output, ACTIVATION);
     assert.deepEqual(cluster.versions, [PROTOCOL_MIN]);
+    const earlierIds = [...cluster.results.keys()];
     await cluster.start(3, 'current');
     await retry(() => assert.match(cluster.output, ACTIVATION));
     await retry(() => assert.deepEqual(cluster.versions, [PROTOCOL_MAX]));
+    this.#activation = { earlierIds, firstId: cluster.writeCount };
     return start;
+  }
+
+  /** The previous release has no budget of changes, so none applies before the activation. */
+  async #exceedBudget(): Promise<void> {
+    if (PRODUCTS_WITH_BUDGET.includes(this.#product)) {
+      const calling = this.#cluster.member(1).call('exceedBudget');
+      await (this.#activation === null ? calling : assert.rejects(calling, /exceed the limit of one transaction/));
+    }
   }
 
   /** The previous release must refuse the node's directory, and change nothing in it. */
@@ -237,8 +275,9 @@ class Upgrade {
     const product = this.#product;
     const all = [...cluster.results.keys()];
     const keyCount = PRODUCTS_WITH_KEYS.includes(product) ? await cluster.repeatKeyed() : 0;
+    this.#total.keys = keyCount;
     for (const [id, member] of cluster.serving) {
-      await retry(async () => checkAudit(`node ${id}`, await member.call<Audit>('audit'), all));
+      await retry(async () => checkAudit(`node ${id}`, await member.call<Audit>('audit'), all, this.#activation));
     }
     const counts = [`${keyCount} keys repeated`];
     if (product !== 'sqlite') {
@@ -339,6 +378,7 @@ class Upgrade {
       this.#step(`${name} (${leader} leader)`, run, mayFailWrites);
     await step('large write on an old node', () => cluster.member(3).call('writeLarge'));
     await step('large write on a new node', () => cluster.member(1).call('writeLarge'));
+    await this.#exceedBudget();
     await step(`join of the ${other} release`, () => this.#join(other));
     const id = this.#lastId;
     await step('divergence and removal of that node', () => this.#diverge(id, other), true);
@@ -458,14 +498,5 @@ class Upgrade {
       cluster.ledger.check(`the backup from ${name}`, await member.call('list'), asOfMs);
       await member.kill();
     };
-  }
-
-  #saveLogs(): void {
-    if (UPGRADE_LOGS !== undefined) {
-      mkdirSync(UPGRADE_LOGS, { recursive: true });
-      for (const [number, { id, release, member }] of this.#cluster.history.entries()) {
-        writeFileSync(join(UPGRADE_LOGS, `${this.#product}-${number}-node-${id}-${release}.log`), member.output);
-      }
-    }
   }
 }
