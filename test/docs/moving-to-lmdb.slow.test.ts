@@ -13,7 +13,9 @@ import { fileNameOf, findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const tutorial = readRepositoryFile('docs/guide/tutorial.md');
 const SHELL_FUNCTIONS = tutorial.match(/^\w+\(\) \{.*\}$/gm) ?? [];
 
-const START = 'start 1; start 2; start 3; ready 1; ready 2; ready 3';
+/** The HTTP server listens a moment after its node is ready. */
+const SERVING = 'until curl -fs 127.0.0.1:8001/seats; do sleep 0.2; done';
+const START = `start 1; start 2; start 3; ready 1; ready 2; ready 3; ${SERVING}`;
 const STOP = 'stop 1; stop 2; stop 3';
 const FIRST_BOOKINGS = 'for booking in A1/Ada A2/Bob; do curl -fs -X PUT 127.0.0.1:8001/seats/$booking; done';
 const LATER_BOOKINGS = `
@@ -116,11 +118,7 @@ test('the guide moves a cluster that has grown from one node, and was then resto
     'environment.ts',
     environment.replace('peers, directory', 'peers: id === 1 ? peers.slice(0, 1) : peers, directory'),
   );
-  await run([
-    'start 1; until curl -fs 127.0.0.1:8001/seats; do sleep 0.2; done',
-    FIRST_BOOKINGS,
-    'kill "$(cat node-1.pid)"; wait',
-  ]);
+  await run(['start 1', SERVING, FIRST_BOOKINGS, 'kill "$(cat node-1.pid)"; wait']);
   project.write('environment.ts', environment);
   await run(['start 1; ready 1', addOthers, STOP]);
   const restore = [STOP, 'mv data old-data', commandWith('--to data/node-1'), 'start 1; ready 1'];
