@@ -185,13 +185,17 @@ async function recordTables(folder: string, address: string): Promise<string[]> 
     run({ version: 1 }, async (items) => {
       await items.commands.addRandom('public');
       await items.commands.addLarge('large before');
-      return await addKeyed(items, 'old').finally(() => kill(items));
+      const keys = await addKeyed(items, 'old');
+      await kill(items);
+      return keys;
     }),
   );
   assert.equal(formatOf(killed), 7);
   const newKeys = await run({}, async (items) => {
     await assert.rejects(items.commands.addLarge('large after'), /exceed the limit/);
-    return await writeItems(items).finally(() => kill(items));
+    const keys = await writeItems(items);
+    await kill(items);
+    return keys;
   });
   await run({ keyRetentionMs: 100 }, async (items) => {
     const { value: secret } = await items.commands.secret();
