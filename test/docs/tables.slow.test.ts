@@ -11,6 +11,9 @@ import { type CodeBlock, findCodeBlocks, findSections, readRepositoryFile } from
 
 const ACCESS = '--url 127.0.0.1:9001 --token-file token.key';
 
+/** The pages start many processes, one after another. */
+const LONG = { timeout: 900_000 };
+
 /** Deploys the first step of "Keeping a rollback possible", rolls it back, and then takes both steps. */
 const ROLLBACK_TEST = `
 import assert from 'node:assert/strict';
@@ -78,7 +81,7 @@ async function restoreBackup(reader: LedgerReader): Promise<void> {
   assert.match(copied, /"cents":40,.*"id":"ada"/);
 }
 
-test('the guide takes the ledger through a failover, a reminder, a second release and a restore', async (t) => {
+test('the guide takes the ledger through a failover, a reminder, a second release and a restore', LONG, async (t) => {
   const [creation, listing, ...steps] = blocksOf('tables');
   assert.match(creation?.code ?? '', /^npm run create -- \.\.\/ledger --tables$/m);
   assert.equal(listing?.code, readRepositoryFile('examples/ledger/app.ts'));
